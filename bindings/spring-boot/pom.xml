@@ -25,6 +25,7 @@
     <shedlock.version>7.10.1</shedlock.version>
     <redisson.version>4.8.0</redisson.version>
     <redisson.module>redisson-spring-data-41</redisson.module>
+    <mybatis-spring.version>4.0.0</mybatis-spring.version>
     <cargo.target>${project.basedir}/../../target</cargo.target>
   </properties>
 
@@ -55,6 +56,16 @@
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-starter-jdbc</artifactId>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-orm</artifactId>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>org.hibernate.orm</groupId>
+      <artifactId>hibernate-core</artifactId>
       <optional>true</optional>
     </dependency>
     <dependency>
@@ -258,13 +269,30 @@
           <scope>test</scope>
         </dependency>
         <dependency>
-          <groupId>org.springframework</groupId>
-          <artifactId>spring-orm</artifactId>
+          <groupId>org.springframework.data</groupId>
+          <artifactId>spring-data-jpa</artifactId>
           <scope>test</scope>
         </dependency>
         <dependency>
-          <groupId>org.hibernate.orm</groupId>
-          <artifactId>hibernate-core</artifactId>
+          <groupId>org.mybatis</groupId>
+          <artifactId>mybatis</artifactId>
+          <version>3.5.19</version>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.mybatis</groupId>
+          <artifactId>mybatis-spring</artifactId>
+          <version>${mybatis-spring.version}</version>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.aspectj</groupId>
+          <artifactId>aspectjweaver</artifactId>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
+          <groupId>org.flywaydb</groupId>
+          <artifactId>flyway-database-postgresql</artifactId>
           <scope>test</scope>
         </dependency>
         <dependency>
@@ -319,6 +347,7 @@
         <spring-boot.version>${spring-boot-3.version}</spring-boot.version>
         <redisson.version>3.52.0</redisson.version>
         <redisson.module>redisson-spring-data-35</redisson.module>
+        <mybatis-spring.version>3.0.5</mybatis-spring.version>
         <maven.test.dependency.excludes>org.springframework.boot:spring-boot-health</maven.test.dependency.excludes>
       </properties>
     </profile>

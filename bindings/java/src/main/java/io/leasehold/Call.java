@@ -15,20 +15,19 @@ final class Call {
     private static final long STOP_CHECK_INTERVAL = TimeUnit.SECONDS.toNanos(1);
 
     private final long handle;
-    /** What an error leaves out of a lock's name. */
-    private final Namespace namespace;
+    private final ClientSettings client;
 
     Call(Native.Function function, long target, Request request) {
         this(Native.invoke(function, target, request));
     }
 
     Call(Reply started) {
-        this(started, Namespace.NONE);
+        this(started, ClientSettings.NONE);
     }
 
-    Call(Reply started, Namespace namespace) {
+    Call(Reply started, ClientSettings client) {
         handle = started.number();
-        this.namespace = namespace;
+        this.client = client;
     }
 
     Call(Native.Function function, long target) {
@@ -76,7 +75,7 @@ final class Call {
         }
         CompletableFuture<T> future = new CompletableFuture<>();
         Runnable poll = () -> {
-            Reply reply = new Reply(Native.poll(call.handle, NO_ARGUMENTS), call.namespace);
+            Reply reply = new Reply(Native.poll(call.handle, NO_ARGUMENTS), call.client);
             if (!reply.isPending()) {
                 Callbacks.execute(() -> complete(future, reply, read, discard));
             }
@@ -114,7 +113,7 @@ final class Call {
         try {
             Dispatcher.listen(handle, () -> LockSupport.unpark(thread));
             while (!(interruptible && thread.isInterrupted())) {
-                Reply reply = new Reply(poll.apply(handle, NO_ARGUMENTS), namespace);
+                Reply reply = new Reply(poll.apply(handle, NO_ARGUMENTS), client);
                 if (!reply.isPending()) {
                     return reply.orThrow();
                 }

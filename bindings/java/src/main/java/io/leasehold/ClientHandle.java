@@ -5,12 +5,12 @@ import java.lang.ref.Reference;
 /** The means to use a client. The client, its locks and its jobs share one, and it is reclaimed with the last. */
 final class ClientHandle {
     private final long handle;
-    private final Namespace namespace;
+    private final ClientSettings settings;
     private final ClientState state;
 
-    ClientHandle(long handle, Runnable onStop) {
+    ClientHandle(long handle, boolean isStrict, Runnable onStop) {
         this.handle = handle;
-        namespace = new Namespace(Native.invoke(Native::namespace, handle).text());
+        settings = new ClientSettings(new Namespace(Native.invoke(Native::namespace, handle).text()), isStrict);
         state = new ClientState(this, handle, onStop);
     }
 
@@ -18,8 +18,16 @@ final class ClientHandle {
         return state;
     }
 
+    ClientSettings settings() {
+        return settings;
+    }
+
     Namespace namespace() {
-        return namespace;
+        return settings.namespace();
+    }
+
+    boolean isStrict() {
+        return settings.isStrict();
     }
 
     /** Returns the number by which the engine knows this client. */
@@ -37,6 +45,6 @@ final class ClientHandle {
 
     /** Starts a call, which keeps the native client open by itself. */
     Call call(Native.Function function, Request request) {
-        return new Call(invoke(function, request), namespace);
+        return new Call(invoke(function, request), settings);
     }
 }

@@ -77,6 +77,7 @@ public final class DatabaseCall {
     public boolean forget() throws SQLException {
         WorkScope scope = WorkScope.innermost();
         if (scope != null && scope.isOf(source)) {
+            scope.noteStatement();
             Transaction joined = Transaction.ofForget(call, scope.connection(), Transaction.Boundaries.JOINED);
             try {
                 return joined.run(Transaction.Phase.FORGET).number() != 0;
@@ -108,7 +109,7 @@ public final class DatabaseCall {
             }
             AtomicReference<ResultFormat.Encoded<T>> result = new AtomicReference<>();
             own.<Lease, T, E>commit(lease, (held, connection) -> Runner.finished(work.run(held, connection), held),
-                    value -> result.updateAndGet(none -> format.encode(lease, value)));
+                    value -> result.updateAndGet(none -> format.encode(lease, value, Mistakes.Moment.DURING)));
             return result.get().value();
         } catch (FailedResult failed) {
             return failed.value();

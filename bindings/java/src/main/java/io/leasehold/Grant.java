@@ -1,5 +1,7 @@
 package io.leasehold;
 
+import java.util.Map;
+
 /** Watches a lease or term that the application must end itself, and warns if it no longer can. */
 final class Grant extends Monitor.Watch {
     private static final long NO_THREAD = -1;
@@ -80,7 +82,7 @@ final class Grant extends Monitor.Watch {
         if (client.isClosed()) {
             letExpire();
         } else if (!hasDeadline && isValid()) {
-            Logs.warn(why + ", so the lock stays held until the client is closed or the JVM exits");
+            Mistakes.after("unreleased-lease", Map.of("cause", why));
         }
         Monitor.repeat(this::freeOnceEnded);
     }

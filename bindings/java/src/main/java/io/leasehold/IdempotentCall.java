@@ -252,7 +252,8 @@ public final class IdempotentCall {
     void checkKey(Object work) {
         Arguments.required(work, "work");
         KeyWarnings warnings = client.state().keyWarnings();
-        warnings.check(key, options.function() == null ? warnings.functionOf(work) : options.function());
+        String function = options.function() == null ? warnings.functionOf(work) : options.function();
+        warnings.check(key, function, client.isStrict());
     }
 
     /** Starts a call whose result is a flag, and then a lease if that is set, or else a result as JSON and as text. */
@@ -296,7 +297,7 @@ public final class IdempotentCall {
         }
         ResultFormat.Encoded<T> result = new ResultFormat.Encoded<>(ResultFormat.Encoding.UNENCODABLE, null, value);
         try {
-            result = format.encode(lease, value);
+            result = format.encode(lease, value, Mistakes.Moment.AFTER);
             return result.value();
         } finally {
             ReleaseObservers.tell(lease, true);
@@ -306,11 +307,15 @@ public final class IdempotentCall {
 
     private static <T, E extends Exception> T perform(Lease lease, Work<T, E> work) throws E, InterruptedException {
         lease.deferRelease();
+        Runnable leave = () -> { };
         try {
+            leave = PlainWork.begin(lease);
             return Runner.finished(work.run(lease), lease);
         } catch (Throwable failure) {
             endWithoutResult(lease);
             throw failure;
+        } finally {
+            leave.run();
         }
     }
 

@@ -77,7 +77,7 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
      */
     Optional<Call> beginAfter(JobRun run) {
         Reply reply = client.invoke(Native::beginJobAfter, describe(new Request().number(run.lease().handle())));
-        return reply.flag() ? Optional.of(new Call(reply, client.namespace())) : Optional.empty();
+        return reply.flag() ? Optional.of(new Call(reply, client.settings())) : Optional.empty();
     }
 
     boolean forget() {
@@ -86,7 +86,7 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
 
     private void checkZoneOnce() {
         if (options.get(Option.PERIOD) instanceof String period && !options.containsKey(Option.ZONE)
-                && client.state().isNewPeriod(period)) {
+                && (client.isStrict() || client.state().isNewPeriod(period))) {
             checkZone(ZoneId.systemDefault());
         }
     }
@@ -95,9 +95,9 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
     private void checkZone(ZoneId jvm) {
         Request request = request().text(zoneName(jvm));
         for (String zone : client.invoke(Native::zoneInsteadOf, request).list(Reply::text)) {
-            Logs.warn("the periods of " + name + " begin in " + zone + ", not in the JVM's default zone " + jvm
-                    + " (user.timezone): choose with zone(ZoneId.systemDefault()) or zone(ZoneId.of(\""
-                    + zone + "\"))");
+            Mistakes.before("other-time-zone", client.isStrict(), null, Map.of("name", name, "zone", zone,
+                    "other", jvm + " (user.timezone)",
+                    "advice", "choose with zone(ZoneId.systemDefault()) or zone(ZoneId.of(\"" + zone + "\"))"));
         }
     }
 

@@ -30,9 +30,15 @@ final class JoinedLock {
             }
             scope.keep(lock, lease);
             scope.takeOver(lease);
-            WorkConnection lent = new WorkConnection(scope.connection());
-            T value = work.run(lease, lent.view());
-            FailedResult.throwIfFailure(value);
+            WorkConnection lent = new WorkConnection(scope);
+            T value;
+            try (SpringScope.LoadedData loaded = scope.refreshFor(lease)) {
+                value = work.run(lease, lent.view());
+                FailedResult.throwIfFailure(value);
+                if (loaded != null) {
+                    loaded.check();
+                }
+            }
             lent.check();
             while (!open.isEmpty()) {
                 close(open.pop());
@@ -50,10 +56,10 @@ final class JoinedLock {
     private void fence(Lease part) throws SQLException {
         scope.claim(part);
         Connection connection = scope.connection();
-        Transaction.Subject subject = new Transaction.Subject(part, maxIdle, wait);
+        Transaction.Subject subject = scope.admit(new Transaction.Subject(part, maxIdle, wait));
         Transaction transaction = Transaction.of(subject, connection, Transaction.Boundaries.savepoints(connection));
         try {
-            transaction.run(Transaction.Phase.OPEN);
+            transaction.open(scope.isFresh());
         } catch (Throwable failure) {
             end(transaction);
             throw failure;

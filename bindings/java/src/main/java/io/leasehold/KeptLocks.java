@@ -2,6 +2,7 @@ package io.leasehold;
 
 import io.leasehold.LeaseLock.Mode;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
@@ -16,7 +17,7 @@ import java.util.concurrent.atomic.AtomicLong;
 final class KeptLocks {
     /** Only one thread takes locks here, so a block never waits for its turn. */
     private static final long THIS_THREAD = 1;
-    /** All connections count as one, because {@link WorkScope#claim} asks whether two have the same database. */
+    /** All connections count as one, because Spring has none yet when it takes a lock. See {@link #noteFence}. */
     private static final long ANY_CONNECTION = 1;
     private static final long NONE = 0;
 
@@ -24,6 +25,8 @@ final class KeptLocks {
     private final AtomicLong lastBlock = new AtomicLong();
     /** Each lease, by the block that has acquired it. */
     private final Map<Long, Lease> leases = new ConcurrentHashMap<>();
+    /** A block without names for each lease with {@code db}. It lends nothing, and only records the fences. */
+    private final Map<Lease, Long> fences = new HashMap<>();
     /** The number of transactions and blocks that have not ended. The last one frees the machine. */
     private final AtomicInteger users = new AtomicInteger();
 
@@ -116,6 +119,27 @@ final class KeptLocks {
         return Native.invoke(Native::keepBlock, handle, request).flag();
     }
 
+    /** Notes that a transaction passes the fence of a lease, or claims its row. */
+    void noteFence(Lease lease, WorkScope transaction) {
+        Native.invoke(Native::keepBlock, handle, new Request().number(fenceOf(lease)).number(transaction.id()));
+    }
+
+    /** Returns the ids of the open transactions that {@link #noteFence} has named for a lease. */
+    List<Long> transactionsPastFence(Lease lease) {
+        Reply reply = Native.invoke(Native::isBehindOwnFence, handle, new Request().number(fenceOf(lease)));
+        reply.flag();
+        return reply.list(Reply::number);
+    }
+
+    private long fenceOf(Lease lease) {
+        return fences.computeIfAbsent(lease, unknown -> {
+            long block = lastBlock.incrementAndGet();
+            Request nameless = LockOptions.DEFAULTS.write(new Request().number(NONE).number(0).text("all").number(0));
+            Native.invoke(Native::adoptLease, handle, describe(block, nameless, Mode.BEGINS, null, List.of()));
+            return block;
+        });
+    }
+
     /** Returns the names that the store must grant. */
     private List<String> enter(Block block, LeaseLock lock, Mode mode) {
         Request request = describe(block.id, lock, mode, null, WorkScope.open()).duration(Duration.ZERO);
@@ -142,10 +166,13 @@ final class KeptLocks {
         due.forEach(Lease::releaseIfKept);
     }
 
-    /** {@code read_request} in {@code kept.rs} reads this. */
     private static Request describe(long block, LeaseLock lock, Mode mode, Duration wait, List<WorkScope> around) {
+        return describe(block, lock.describe(new Request().number(lock.client().id())), mode, wait, around);
+    }
+
+    /** Completes a request that has a client and a lock. {@code read_request} in {@code kept.rs} reads it. */
+    private static Request describe(long block, Request request, Mode mode, Duration wait, List<WorkScope> around) {
         long connection = mode == Mode.BEGINS || mode == Mode.JOINED ? ANY_CONNECTION : NONE;
-        Request request = lock.describe(new Request().number(lock.client().id()));
         request.duration(wait).flag(mode == Mode.JOINED).number(around.size());
         around.forEach(transaction -> request.number(transaction.id()));
         return request.number(block).number(THIS_THREAD).number(NONE).number(connection);

@@ -24,13 +24,13 @@ final class KeyWarnings {
                         .findFirst().map(KeyWarnings::describe).orElse(type)));
     }
 
-    void check(String key, String function) {
+    void check(String key, String function, boolean isStrict) {
         // The function's name is both its identity and its label. Java has no one text for an object.
         Request request = new Request().text(Request.wellFormed(key)).text(function).text(function);
         request.text("null").text(null);
         Reply findings = Native.invoke(Native::checkKey, client, request);
         for (long left = findings.number(); left > 0; left--) {
-            Mistakes.warn(findings.text(), findings.text(), readDetails(findings));
+            Mistakes.before(findings.text(), isStrict, findings.text(), readDetails(findings));
         }
     }
 

@@ -30,6 +30,7 @@ public final class Lease implements AutoCloseable {
     private final Map<String, String> fullNames;
     private final List<LiveLeases.Key> keys;
     private final long handle;
+    private final boolean isStrict;
     /** The engine's grants: this lease itself, unless it is made of leases that transactions keep. */
     private final List<Lease> parts;
     private final AtomicBoolean isReleased = new AtomicBoolean();
@@ -61,6 +62,7 @@ public final class Lease implements AutoCloseable {
         }
         keys = read.entrySet().stream().map(it -> new LiveLeases.Key(it.getKey(), it.getValue())).toList();
         handle = reply.number();
+        isStrict = reply.isStrict();
         parts = List.of(this);
         HANDOFFS.incrementAndGet();
     }
@@ -74,6 +76,7 @@ public final class Lease implements AutoCloseable {
         keys = List.of();
         parts = byName.values().stream().distinct().toList();
         handle = parts.get(0).handle;
+        isStrict = parts.get(0).isStrict;
         this.block = block;
     }
 
@@ -322,6 +325,10 @@ public final class Lease implements AutoCloseable {
         return handle;
     }
 
+    boolean isStrict() {
+        return isStrict;
+    }
+
     List<Lease> parts() {
         return parts;
     }
@@ -469,7 +476,8 @@ public final class Lease implements AutoCloseable {
     private boolean defers(Duration cooldown) {
         boolean defers = isReleaseDeferred;
         if (defers && cooldown.isZero()) {
-            Logs.warn("the job " + name() + " keeps its lease until its work has returned: remove the release");
+            Mistakes.report("release-in-job", Mistakes.Moment.DURING, isStrict, null, Map.of("name", name()))
+                    .ifPresent(Logs::warn);
         } else if (defers) {
             deferredCooldown = cooldown;
         }
@@ -498,8 +506,10 @@ public final class Lease implements AutoCloseable {
         WorkScope scope = WorkScope.working();
         // The starter warns of a release in any transaction of Spring.
         if (warnsInWork && scope != null && !scope.isSprings() && !isSettled && !isReleased()) {
-            Mistakes.warnAtCaller("released-before-commit", Map.of("name", name(), "transaction", "work with db",
-                    "advice", "use in(dataSource).run(..) on the lock, which keeps it until the commit"));
+            Map<String, String> details = Map.of("name", name(), "transaction", "work with db",
+                    "advice", "use in(dataSource).run(..) on the lock, which keeps it until the commit");
+            Mistakes.withoutThrowing(
+                    () -> Mistakes.atCaller("released-before-commit", Mistakes.Moment.DURING, isStrict, details));
         }
         ReleaseObservers.tell(this, false);
         return handOff(Native::release, new Request().duration(cooldown));

@@ -420,7 +420,7 @@ public final class LeaseLock {
 
     /** Like {@link #runUnder}, but a transaction whose work this thread is doing takes over the lease. */
     <T, E extends Exception> T runBlock(Lease granted, Work<T, E> work) throws E, InterruptedException {
-        if (WorkScope.working() == null) {
+        if (WorkScope.open().isEmpty()) {
             return runUnder(granted, work);
         }
         return this.<T, E>runUnder(granted, lease -> {
@@ -529,8 +529,9 @@ public final class LeaseLock {
 
     void warnIfInWork() {
         if (isExclusive() && WorkScope.working() != null) {
-            Mistakes.warnAtCaller("detached-lock-in-work", Map.of("method", "runAsync",
-                    "name", String.join(", ", target.names()), "advice", "use in(dataSource).run(..) on the lock"));
+            Mistakes.atCaller("detached-lock-in-work", Mistakes.Moment.DURING, client.isStrict(), Map.of(
+                    "method", "runAsync", "name", String.join(", ", target.names()),
+                    "advice", "use in(dataSource).run(..) on the lock"));
         }
     }
 

@@ -8,6 +8,7 @@ import java.time.Duration;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.function.Supplier;
 
@@ -41,7 +42,7 @@ public final class Leasehold implements AutoCloseable {
     private Leasehold(Reply reply, boolean hasUrl, Runnable onStop) {
         store = reply.text();
         this.hasUrl = hasUrl;
-        handle = new ClientHandle(reply.number(), onStop);
+        handle = new ClientHandle(reply.number(), reply.flag(), onStop);
     }
 
     /** {@return a client of the store that the CLI's configuration names, or else of the embedded SQLite store} */
@@ -289,6 +290,10 @@ public final class Leasehold implements AutoCloseable {
         return new JobSpec(handle, rules, name);
     }
 
+    boolean isStrict() {
+        return handle.isStrict();
+    }
+
     private LeaseLock lockOf(Target target) {
         return new LeaseLock(handle, target, LockOptions.DEFAULTS);
     }
@@ -309,6 +314,8 @@ public final class Leasehold implements AutoCloseable {
         private Supplier<String> passwordSupplier;
         private String trusted;
         private boolean collectsMetrics;
+        /** It is {@code null} if the environment decides. */
+        private Boolean strict;
 
         private Builder() {
         }
@@ -446,6 +453,18 @@ public final class Leasehold implements AutoCloseable {
             return this;
         }
 
+        /**
+         * Turns each warning about a mistake in the program into a {@link ConfigException}, before the work or before
+         * its commit. Use it in tests. The default is the variable {@code LEASEHOLD_STRICT}, also with a URL.
+         *
+         * @param value whether mistakes throw
+         * @return this builder
+         */
+        public Builder strict(boolean value) {
+            strict = value;
+            return this;
+        }
+
         /** {@return a new client} A server is contacted by the first request. */
         public Leasehold connect() {
             NativeLibrary.load();
@@ -456,6 +475,11 @@ public final class Leasehold implements AutoCloseable {
                     .text(ifSet("javax.net.ssl.trustStore", "call trustStore(file, password) on Leasehold.builder()"))
                     .text(ifSet("javax.net.ssl.keyStore", "name PEM files with cert= and key= in the store's URL"))
                     .flag(collectsMetrics).duration(circuitBreaker);
+            if (strict == null) {
+                request.number(-1);
+            } else {
+                request.flag(strict);
+            }
             PasswordSource source = new PasswordSource(passwordSupplier);
             Background.retain();
             try {
@@ -477,10 +501,13 @@ public final class Leasehold implements AutoCloseable {
         private void warnOfIgnoredVariables() {
             for (String name : System.getProperties().stringPropertyNames()) {
                 boolean isOverridden = name.equals("LEASEHOLD_STORE") && url != null
-                        || name.equals("LEASEHOLD_NAMESPACE") && namespace != null;
-                String warning = ifSet(name, "it must be an environment variable; or use Leasehold.builder()");
-                if (name.startsWith("LEASEHOLD_") && warning != null && !isOverridden && System.getenv(name) == null) {
-                    Logs.warn(warning);
+                        || name.equals("LEASEHOLD_NAMESPACE") && namespace != null
+                        || name.equals("LEASEHOLD_STRICT") && strict != null;
+                boolean isSet = name.startsWith("LEASEHOLD_") && !System.getProperty(name, "").isEmpty();
+                if (isSet && !isOverridden && System.getenv(name) == null) {
+                    Mistakes.before("ignored-option", strict == null ? Mistakes.isStrictByDefault() : strict, null,
+                            Map.of("option", "the system property " + name,
+                                    "advice", "it must be an environment variable; or use Leasehold.builder()"));
                 }
             }
         }

@@ -37,7 +37,7 @@ final class Lookup {
             try {
                 reader.read(lookup);
                 Reply started = Native.invoke(Native::continueLookup, lookup.handle);
-                reply = new Call(started, call.client().namespace()).await();
+                reply = new Call(started, call.client().settings()).await();
             } finally {
                 Native.invoke(Native::endLookup, lookup.handle);
             }

@@ -1,47 +1,123 @@
 package io.leasehold;
 
+import java.lang.System.Logger.Level;
 import java.util.HashMap;
+import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
 
 /**
- * Warns of a mistake in the application. The engine's {@code mistakes/catalogue.rs} has the names, texts and details.
- * This is public only for the starter, and may change.
+ * Reports a mistake in the application. The engine's {@code mistakes/catalogue.rs} has the names, texts and details,
+ * and the engine decides between a warning and an error. This is public only for the starter, and may change.
  */
 public final class Mistakes {
     private Mistakes() {
+    }
+
+    /** When a mistake is noticed, which decides what {@code strict} does about it. */
+    public enum Moment {
+        /** An error still prevents the work or its commit. */
+        BEFORE,
+        /** Work is running, so an error is possible only if that work has {@code db}. It then cannot commit. */
+        DURING,
+        /** It is too late for an error. */
+        AFTER
     }
 
     /**
      * Returns the text to log, unless the place has had this warning.
      *
      * @param mistake the mistake's name
+     * @param moment when it was noticed
+     * @param isStrict the setting of the client; work with {@code db} knows its own
      * @param place what identifies the place in the application, or {@code null} to warn every time
      * @param details the details of the text, by name
      * @return the text, if there is any to log
+     * @throws ConfigException instead of a warning, under {@code strict}
      */
-    public static Optional<String> warning(String mistake, String place, Map<String, String> details) {
+    public static Optional<String> report(
+            String mistake, Moment moment, boolean isStrict, String place, Map<String, String> details) {
         // The starter checks its annotations before there is a client.
         NativeLibrary.load();
         Request request = new Request().text(mistake).text(place == null ? null : Request.wellFormed(place));
         request.number(details.size());
         details.forEach((name, value) -> request.text(name).text(Request.wellFormed(value)));
-        String text = Native.invoke(Native::warning, Native.NO_HANDLE, request).text();
+        Moment effective = PlainWork.isInnermost() ? Moment.AFTER : moment;
+        request.text(effective.name().toLowerCase(Locale.ROOT)).flag(isStrict);
+        List<Transaction> around = WorkScope.runningWork();
+        request.number(around.size());
+        around.forEach(transaction -> request.number(transaction.handle()));
+        String text = Native.invoke(Native::report, Native.NO_HANDLE, request).text();
         return text.isEmpty() ? Optional.empty() : Optional.of(text);
     }
 
-    static void warn(String mistake, String place, Map<String, String> details) {
-        warning(mistake, place, details).ifPresent(Logs::warn);
+    /**
+     * Runs a report for a job or a call without {@code db} that has its lease, but has not begun its work.
+     *
+     * @param report the report, which may throw
+     */
+    public static void beforePlainWork(Runnable report) {
+        Runnable resume = PlainWork.suspend();
+        try {
+            report.run();
+        } finally {
+            resume.run();
+        }
     }
 
-    /** Warns once for the line of the application that this thread is running, which becomes the detail "at". */
-    static void warnAtCaller(String mistake, Map<String, String> details) {
+    /** {@return what <code>LEASEHOLD_STRICT</code> says} */
+    public static boolean isStrictByDefault() {
+        NativeLibrary.load();
+        return Native.invoke(Native::strictByDefault, Native.NO_HANDLE).flag();
+    }
+
+    /**
+     * Returns whether a client has {@code strict}.
+     *
+     * @param user the client, or one of its leases, locks, jobs or idempotent calls
+     * @return whether it does
+     */
+    public static boolean isStrict(Object user) {
+        if (user instanceof Leasehold client) {
+            return client.isStrict();
+        }
+        if (user instanceof Lease lease) {
+            return lease.isStrict();
+        }
+        if (user instanceof LeaseLock lock) {
+            return lock.client().isStrict();
+        }
+        return (user instanceof Job job ? job.spec().client() : ((IdempotentCall) user).client()).isStrict();
+    }
+
+    /** Logs a mistake, or throws under {@code strict}. */
+    static void before(String mistake, boolean isStrict, String place, Map<String, String> details) {
+        report(mistake, Moment.BEFORE, isStrict, place, details).ifPresent(Logs::warn);
+    }
+
+    /** Logs a mistake every time, also under {@code strict}. */
+    static void after(String mistake, Map<String, String> details) {
+        report(mistake, Moment.AFTER, false, null, details).ifPresent(Logs::warn);
+    }
+
+    /** Reports a mistake in running work, at the application's current line, which becomes the detail "at". */
+    static void atCaller(String mistake, Moment moment, boolean isStrict, Map<String, String> details) {
         String place = StackWalker.getInstance(StackWalker.Option.RETAIN_CLASS_REFERENCE).walk(frames -> frames
                 .filter(frame -> isApplication(frame.getDeclaringClass())).findFirst().map(Object::toString)
                 .orElse("an unknown place"));
         Map<String, String> located = new HashMap<>(details);
         located.put("at", place);
-        warn(mistake, place, located);
+        report(mistake, moment, isStrict, place, located).ifPresent(Logs::warn);
+    }
+
+    /** Runs a report from code that must go on, such as a release. The engine still stops the commit of the work. */
+    static void withoutThrowing(Runnable report) {
+        try {
+            report.run();
+        } catch (ConfigException refusal) {
+            Logs.LOGGER.log(Level.DEBUG, "the work will be rolled back", refusal);
+        }
     }
 
     private static boolean isApplication(Class<?> type) {

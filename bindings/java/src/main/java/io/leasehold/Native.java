@@ -119,7 +119,9 @@ final class Native {
 
     static native byte[] checkKey(long handle, byte[] request);
 
-    static native byte[] warning(long handle, byte[] request);
+    static native byte[] report(long handle, byte[] request);
+
+    static native byte[] strictByDefault(long handle, byte[] request);
 
     static native byte[] isForever(long handle, byte[] request);
 
@@ -182,6 +184,10 @@ final class Native {
     static native byte[] leaveBlock(long handle, byte[] request);
 
     static native byte[] endKeeping(long handle, byte[] request);
+
+    static native byte[] isBehindOwnFence(long handle, byte[] request);
+
+    static native byte[] refuseOtherConnection(long handle, byte[] request);
 
     static native byte[] poll(long handle, byte[] request);
 

@@ -3,6 +3,7 @@ package io.leasehold;
 import io.leasehold.JobSpec.Option;
 import java.time.Duration;
 import java.time.ZoneId;
+import java.util.Map;
 
 /**
  * Older API: use {@link Leasehold#idempotent} or {@link Leasehold#job} instead.
@@ -124,17 +125,20 @@ public final class Once {
 
     private static <T, E extends Exception> T runUnder(JobRun run, Job<T, E> job) throws E {
         T value;
+        Runnable leave = () -> { };
         try {
+            leave = PlainWork.begin(run.lease());
             value = job.run(run.lease());
         } catch (Throwable failure) {
             run.fail(failure, false);
             throw failure;
+        } finally {
+            leave.run();
         }
         run.end(FailedResult.isFailure(value) ? FailedResult.REASON : null, null);
         if (Runner.isUnfinished(value)) {
-            Logs.warn(run.lease().name() + " is marked as done, but has returned an unfinished "
-                    + value.getClass().getName() + ": finish the work in the job, or use client.job(name), which waits"
-                    + " for a future");
+            Mistakes.after("unfinished-result", Map.of("name", run.lease().name(), "type", value.getClass().getName(),
+                    "advice", "finish the work in the job, or use client.job(name), which waits for a future"));
         }
         return value;
     }

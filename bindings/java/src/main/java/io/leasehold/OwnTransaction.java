@@ -42,7 +42,7 @@ final class OwnTransaction implements AutoCloseable {
         Connection connection = ConnectionWait.borrow(source, subject.lease().name(), subject::connectionWait);
         OwnTransaction own = on(source, connection, (lent, boundaries) -> Transaction.of(subject, lent, boundaries));
         own.lease = subject.lease();
-        own.scope = new WorkScope(source, connection, false);
+        own.scope = new WorkScope(source, connection, null);
         return own;
     }
 
@@ -91,9 +91,14 @@ final class OwnTransaction implements AutoCloseable {
             Function<T, ResultFormat.Encoded<?>> result) throws E, SQLException, InterruptedException {
         T value;
         ResultFormat.Encoded<?> encoded;
+        Runnable leave = scope.enter(transaction);
         try {
-            value = perform(holder, work);
-            encoded = result.apply(value);
+            try {
+                value = perform(holder, work);
+                encoded = result.apply(value);
+            } finally {
+                leave.run();
+            }
             scope.check();
         } catch (Throwable failure) {
             transaction.abort(failure);
@@ -122,11 +127,10 @@ final class OwnTransaction implements AutoCloseable {
 
     private <H, T, E extends Exception> T perform(H holder, DatabaseWork<H, T, E> work)
             throws E, SQLException, InterruptedException {
-        WorkConnection lent = new WorkConnection(connection);
+        WorkConnection lent = new WorkConnection(scope);
         if (HAS_SPRING_JDBC) {
             spring = SpringJdbc.bind(lease.name(), source, lent.view());
         }
-        Runnable leave = scope.enter(transaction);
         try {
             T value = work.run(holder, lent.view());
             FailedResult.throwIfFailure(value);
@@ -136,7 +140,6 @@ final class OwnTransaction implements AutoCloseable {
             lent.check();
             return value;
         } finally {
-            leave.run();
             if (spring != null) {
                 spring.unbind();
             }

@@ -5,6 +5,7 @@ import io.leasehold.LeaseLock.Waiter;
 import io.leasehold.ThreadHolds.Hold;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
+import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.Lock;
@@ -184,9 +185,9 @@ public final class ReentrantLeaseLock implements Lock {
             hold.lease.check();
         } catch (LeaseLostException lost) {
             if (lost.reason() == LeaseLostException.Reason.HELD_TOO_LONG) {
-                Logs.warn("the deadline of " + name + " has passed without an unlock, so it is acquired afresh");
                 holds.remove(name);
                 hold.lease.releaseAsync();
+                Mistakes.before("missing-unlock", hold.lease.isStrict(), null, Map.of("name", name));
             }
         }
     }

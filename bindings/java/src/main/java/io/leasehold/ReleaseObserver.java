@@ -12,4 +12,13 @@ public interface ReleaseObserver {
      * @param isJob whether a job is about to be recorded as a success
      */
     void beforeRelease(Lease lease, boolean isJob);
+
+    /**
+     * Runs before the work of a job or an idempotent call of a client with {@code strict}, on the work's thread. What
+     * it throws prevents the work.
+     *
+     * @param lease the lease
+     */
+    default void beforeStrictJob(Lease lease) {
+    }
 }

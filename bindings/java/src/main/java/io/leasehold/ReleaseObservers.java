@@ -12,6 +12,10 @@ final class ReleaseObservers {
     private ReleaseObservers() {
     }
 
+    static void askBeforeJob(Lease lease) {
+        ALL.forEach(observer -> observer.beforeStrictJob(lease));
+    }
+
     static void tell(Lease lease, boolean isJob) {
         // The open transaction of a caller cannot undo settled work.
         for (ReleaseObserver observer : lease.isSettled() ? List.<ReleaseObserver>of() : ALL) {

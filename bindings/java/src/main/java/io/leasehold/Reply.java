@@ -15,14 +15,14 @@ final class Reply {
 
     private final ByteBuffer bytes;
     private final byte status;
-    private final Namespace namespace;
+    private final ClientSettings client;
 
     Reply(byte[] reply) {
-        this(reply, Namespace.NONE);
+        this(reply, ClientSettings.NONE);
     }
 
-    Reply(byte[] reply, Namespace namespace) {
-        this.namespace = namespace;
+    Reply(byte[] reply, ClientSettings client) {
+        this.client = client;
         bytes = ByteBuffer.wrap(reply);
         status = bytes.get();
     }
@@ -64,7 +64,11 @@ final class Reply {
 
     /** Returns the namespace of the client that has made the call. */
     Namespace namespace() {
-        return namespace;
+        return client.namespace();
+    }
+
+    boolean isStrict() {
+        return client.isStrict();
     }
 
     <T> List<T> list(Function<Reply, T> read) {

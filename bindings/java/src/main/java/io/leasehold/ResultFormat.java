@@ -1,6 +1,7 @@
 package io.leasehold;
 
 import java.util.Map;
+import java.util.Optional;
 
 /**
  * How the result of an idempotent call is stored: as text, or as the JSON of a codec.
@@ -21,6 +22,11 @@ final class ResultFormat<T> {
         }
     }
 
+    @FunctionalInterface
+    private interface Reporter {
+        void report(String mistake, Map<String, String> details);
+    }
+
     private ResultFormat(JsonCodec<T> codec) {
         this.codec = codec;
     }
@@ -34,8 +40,11 @@ final class ResultFormat<T> {
         return new ResultFormat<>(Arguments.required(codec, "codec"));
     }
 
-    Encoded<T> encode(Lease lease, T value) {
-        return codec == null ? encodeText(lease, value) : encodeJson(lease, value);
+    /** Throws under {@code strict} for a result that a repeat would not get, unless {@code moment} is too late. */
+    Encoded<T> encode(Lease lease, T value, Mistakes.Moment moment) {
+        Reporter reporter = (mistake, details) ->
+                Mistakes.report(mistake, moment, lease.isStrict(), null, details).ifPresent(Logs::warn);
+        return codec == null ? encodeText(lease, value, reporter) : encodeJson(lease, value, reporter);
     }
 
     /** Reads a stored result, which the engine gives in both forms. */
@@ -51,7 +60,7 @@ final class ResultFormat<T> {
         }
     }
 
-    private Encoded<T> encodeText(Lease lease, T value) {
+    private Encoded<T> encodeText(Lease lease, T value, Reporter reporter) {
         if (value == null) {
             return new Encoded<>(Encoding.JSON, "null", null);
         }
@@ -59,25 +68,33 @@ final class ResultFormat<T> {
             Request.requireUnicode((String) value);
             return new Encoded<>(Encoding.TEXT, (String) value, value);
         } catch (IllegalArgumentException notUnicode) {
-            warnOfUnencodable(lease, notUnicode.getMessage());
-            return new Encoded<>(Encoding.UNENCODABLE, null, value);
+            return unencodable(lease, value, notUnicode.getMessage(), reporter);
         }
     }
 
-    private Encoded<T> encodeJson(Lease lease, T value) {
+    private Encoded<T> encodeJson(Lease lease, T value, Reporter reporter) {
+        String json;
+        T decoded;
+        Optional<String> change;
         try {
-            String json = Arguments.required(codec.toJson(value), "the JSON");
+            json = Arguments.required(codec.toJson(value), "the JSON");
             Request.requireUnicode(json);
-            T decoded = codec.fromJson(json);
-            return new Encoded<>(Encoding.JSON, json, RoundTrip.choose(lease.name(), codec, value, json, decoded));
+            decoded = codec.fromJson(json);
+            change = RoundTrip.change(codec, value, json, decoded);
         } catch (Exception | StackOverflowError failure) {
             // Its message may quote the result.
-            warnOfUnencodable(lease, "its codec has thrown " + failure.getClass().getName());
-            return new Encoded<>(Encoding.UNENCODABLE, null, value);
+            return unencodable(lease, value, "its codec has thrown " + failure.getClass().getName(), reporter);
         }
+        if (change.isEmpty()) {
+            return new Encoded<>(Encoding.JSON, json, decoded);
+        }
+        reporter.report("changed-result", Map.of("name", lease.name(), "type", value.getClass().getName(),
+                "change", change.get(), "advice", "return a type that its codec keeps, like a record"));
+        return new Encoded<>(Encoding.JSON, json, value);
     }
 
-    private static void warnOfUnencodable(Lease lease, String cause) {
-        Mistakes.warn("unencodable-result", null, Map.of("name", lease.name(), "cause", cause));
+    private Encoded<T> unencodable(Lease lease, T value, String cause, Reporter reporter) {
+        reporter.report("unencodable-result", Map.of("name", lease.name(), "cause", cause));
+        return new Encoded<>(Encoding.UNENCODABLE, null, value);
     }
 }

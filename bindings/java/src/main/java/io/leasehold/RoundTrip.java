@@ -24,24 +24,21 @@ final class RoundTrip {
     private RoundTrip() {
     }
 
-    /** Returns the decoded value, or with a warning the original if the two differ. */
-    static <T> T choose(String name, JsonCodec<T> codec, T value, String json, T decoded) {
+    /** Returns how the decoded value differs from the original, if it does. */
+    static <T> Optional<String> change(JsonCodec<T> codec, T value, String json, T decoded) {
         if (value == null || value == decoded) {
-            return decoded;
+            return Optional.empty();
         }
-        String change;
         if (decoded == null || !isSameKind(value, decoded)) {
-            change = "comes back as " + (decoded == null ? "null" : "a " + decoded.getClass().getName());
-        } else if (hasEntity(value)) {
-            change = "comes back without the ignored fields of its entity, which saving it would erase";
-        } else if (!hasSameJson(codec, decoded, json)) {
-            change = "comes back with other JSON, as after a read-only property";
-        } else {
-            return decoded;
+            return Optional.of("comes back as " + (decoded == null ? "null" : "a " + decoded.getClass().getName()));
         }
-        Mistakes.warn("changed-result", null, Map.of("name", name, "type", value.getClass().getName(),
-                "change", change, "advice", "return a type that its codec keeps, like a record"));
-        return value;
+        if (hasEntity(value)) {
+            return Optional.of("comes back without the ignored fields of its entity, which saving it would erase");
+        }
+        if (!hasSameJson(codec, decoded, json)) {
+            return Optional.of("comes back with other JSON, as after a read-only property");
+        }
+        return Optional.empty();
     }
 
     private static boolean isSameKind(Object value, Object decoded) {

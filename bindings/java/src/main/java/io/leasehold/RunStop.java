@@ -17,11 +17,13 @@ final class RunStop {
 
     /** Does the work of a run on this thread, where {@link #interrupt} reaches it. */
     <T, E extends Exception> T perform(Job.Work<T, E> work, JobRun run) throws E, InterruptedException {
+        Runnable leave = PlainWork.begin(run.lease());
         setWorker(Thread.currentThread());
         try {
             return work.run(run);
         } finally {
             setWorker(null);
+            leave.run();
         }
     }
 

@@ -21,7 +21,7 @@ public final class Schedule implements AutoCloseable {
     static final Duration INTERRUPT_WAIT = Duration.ofSeconds(3);
 
     private final String name;
-    private final Namespace namespace;
+    private final ClientSettings client;
     private final long handle;
     private final Job.Work<?, ? extends Exception> work;
     /** Passes a failure on, and returns whether its stack trace is then somebody else's to log. */
@@ -41,7 +41,7 @@ public final class Schedule implements AutoCloseable {
         this.work = work;
         this.reporter = reporter;
         name = spec.name();
-        namespace = spec.client().namespace();
+        client = spec.client().settings();
         stopGrace = spec.stopGrace().orElse(DEFAULT_STOP_GRACE);
         handle = spec.newSchedule();
     }
@@ -132,7 +132,7 @@ public final class Schedule implements AutoCloseable {
     /** Waits without a thread. {@code previous} is the lease of the run that has just ended. */
     private void awaitRun(long previous) {
         Request request = new Request().number(previous);
-        Supplier<Call> next = () -> new Call(Native.invoke(Native::nextRun, handle, request), namespace);
+        Supplier<Call> next = () -> new Call(Native.invoke(Native::nextRun, handle, request), client);
         Call.async(next, Function.identity(), Lease::discardUnread)
                 .whenCompleteAsync(this::receive, Callbacks::execute);
     }

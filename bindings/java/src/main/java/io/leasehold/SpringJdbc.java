@@ -43,8 +43,8 @@ final class SpringJdbc implements TransactionSynchronization {
                 return binding;
             }
         }
-        Mistakes.warnAtCaller("unjoined-transaction", Map.of("name", name, "framework", "Spring",
-                "tools", "a JdbcTemplate or JPA",
+        Mistakes.atCaller("unjoined-transaction", Mistakes.Moment.DURING, false, Map.of("name", name,
+                "framework", "Spring", "tools", "a JdbcTemplate or JPA",
                 "advice", "set db = true in an annotation or use a LeaseholdTemplate, instead of in(dataSource)"));
         return null;
     }
@@ -73,7 +73,8 @@ final class SpringJdbc implements TransactionSynchronization {
         TransactionSynchronizationManager.clearSynchronization();
         TransactionSynchronizationManager.unbindResourceIfPossible(source);
         if (hasUsedAnother) {
-            Mistakes.warnAtCaller("other-data-source", Map.of("name", name));
+            Mistakes.withoutThrowing(
+                    () -> Mistakes.atCaller("other-data-source", Mistakes.Moment.DURING, false, Map.of("name", name)));
         }
     }
 

@@ -10,6 +10,27 @@ import javax.sql.DataSource;
 public final class SpringScope {
     private final WorkScope scope;
 
+    /** Brings what the transaction's ORMs have loaded up to date. */
+    @FunctionalInterface
+    public interface Refresher {
+        /**
+         * Runs once a lock has joined the transaction.
+         *
+         * @param lease the lock's lease
+         * @return what could not be refreshed, or {@code null}
+         */
+        LoadedData refresh(Lease lease);
+    }
+
+    /** The objects that an ORM has loaded before a lock, and that may be out of date. */
+    public interface LoadedData extends AutoCloseable {
+        /** Reports it as a mistake if the lock's work has written one of them. */
+        void check();
+
+        @Override
+        void close();
+    }
+
     /**
      * Makes a transaction known to the locks of this thread. {@link #end} must follow.
      *
@@ -17,7 +38,18 @@ public final class SpringScope {
      * @param connection its connection
      */
     public SpringScope(DataSource source, Connection connection) {
-        scope = new WorkScope(source, connection, true);
+        this(source, connection, lease -> null);
+    }
+
+    /**
+     * Like {@link #SpringScope(DataSource, Connection)}, for a transaction that may have an ORM.
+     *
+     * @param source where its connection is from, or {@code null} if that is not known
+     * @param connection its connection
+     * @param refresher serves the locks that join it with {@code in(dataSource)}
+     */
+    public SpringScope(DataSource source, Connection connection, Refresher refresher) {
+        scope = new WorkScope(source, connection, refresher);
     }
 
     /** {@return whether this thread is inside any work with <code>db</code>, even if its transaction is suspended} */
@@ -32,7 +64,7 @@ public final class SpringScope {
     }
 
     /**
-     * Begins the work of a lock that will end with {@link #keep} or {@link #lend}.
+     * Begins the work of a lock that will end with {@link #keep} or {@link #keepFenced}.
      *
      * @param lock the lock
      * @param lease its lease
@@ -53,16 +85,19 @@ public final class SpringScope {
     }
 
     /**
-     * Lets later locks borrow the lease of a lock with {@code db}, whose work in Spring's current transaction is over.
+     * Leaves the release of a lock with {@code db} to Spring's current transaction, which its work has joined.
      *
      * @param lock the lock
-     * @param lease its lease, which the caller closes after the transaction
+     * @param lease its lease, which the caller still closes
+     * @return whether that transaction has work with {@code db}, and keeps the lease
      */
-    public static void lend(LeaseLock lock, Lease lease) {
+    public static boolean keepFenced(LeaseLock lock, Lease lease) {
         WorkScope current = WorkScope.ofSpring();
-        if (current != null && !lease.isReleased() && current.keep(lock, lease)) {
-            lease.block().leave();
+        if (current == null || lease.isReleased() || !current.keep(lock, lease)) {
+            return false;
         }
+        current.takeOver(lease);
+        return true;
     }
 
     /**

@@ -5,6 +5,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
+import javax.sql.DataSource;
 
 /**
  * The work of a lock, a job or an idempotent call, in transactions that Spring begins and ends. This is public only for
@@ -221,6 +222,19 @@ public final class SpringWork {
         return ConfigException.ofDatabase(message, hint);
     }
 
+    /**
+     * Checks that one of the tables of {@code db} can be read.
+     *
+     * @param source the application's database
+     * @param isForCalls whether to check {@code leasehold_done}, and not {@code leasehold_fence}
+     * @throws SQLException if the database fails
+     * @throws ConfigException if the table or a grant is missing
+     */
+    public static void probe(DataSource source, boolean isForCalls) throws SQLException {
+        Transaction.Phase phase = isForCalls ? Transaction.Phase.PROBE_DONE : Transaction.Phase.PROBE_FENCE;
+        OwnTransaction.runAlone(source, source.getConnection(), Transaction::ofSweep, phase);
+    }
+
     /** {@return the lease} */
     public Lease lease() {
         return subject.lease();
@@ -253,7 +267,8 @@ public final class SpringWork {
         WorkScope scope = transaction.scope();
         scope.claim(lease());
         Connection connection = scope.connection();
-        return new Part(connection, Transaction.of(subject, connection, Transaction.Boundaries.JOINED), scope);
+        Transaction joined = Transaction.of(scope.admit(subject), connection, Transaction.Boundaries.JOINED);
+        return new Part(connection, joined, scope);
     }
 
     /** The work's part in one transaction. After any exception, the caller must have that rolled back. */
@@ -279,7 +294,18 @@ public final class SpringWork {
          * @throws SQLException if the database fails
          */
         public boolean open() throws SQLException {
-            opened = transaction.run(Transaction.Phase.OPEN);
+            return open(false);
+        }
+
+        /**
+         * Like {@link #open()}. In a fresh transaction, a fence does not start MySQL's snapshot.
+         *
+         * @param isFresh whether the application has sent no statement in the transaction
+         * @return whether the work must be done now; if not, {@link #replay} has its result
+         * @throws SQLException if the database fails
+         */
+        public boolean open(boolean isFresh) throws SQLException {
+            opened = transaction.open(isFresh);
             isFinished = opened.isDone();
             if (!isFinished && scope != null) {
                 leave = scope.enter(transaction);
@@ -305,8 +331,14 @@ public final class SpringWork {
          * @throws SQLException if the database fails
          */
         public Object close(Object value) throws SQLException {
+            ResultFormat.Encoded<Object> result;
+            try {
+                result = call == null ? null : format.encode(lease(), value, Mistakes.Moment.DURING);
+            } catch (RuntimeException | Error refusal) {
+                abort(refusal);
+                throw refusal;
+            }
             leave.run();
-            ResultFormat.Encoded<Object> result = call == null ? null : format.encode(lease(), value);
             transaction.close(result);
             isFinished = true;
             return result == null ? value : result.value();
@@ -354,6 +386,9 @@ public final class SpringWork {
 
         private void conclude(Transaction.Phase phase) {
             try {
+                if (isFinished && phase == Transaction.Phase.ROLLED_BACK) {
+                    transaction.diagnoseIfClosed();
+                }
                 if (isFinished) {
                     transaction.run(phase);
                 }

@@ -18,9 +18,13 @@ final class Transaction {
     private final long handle;
     private final Connection connection;
     private final Boundaries boundaries;
+    private final Savepoints savepoints;
     private final List<Exception> failures = new ArrayList<>();
 
-    enum Phase { LOOK, OPEN, CLOSE, ABORT, VERIFY, CONFIRM, COMMITTED, ROLLED_BACK, SWEEP, FORGET }
+    enum Phase {
+        LOOK, OPEN, OPEN_FRESH, CLOSE, ABORT, VERIFY, CONFIRM, DIAGNOSE, COMMITTED, ROLLED_BACK, SWEEP, FORGET,
+        PROBE_DONE, PROBE_FENCE
+    }
 
     /** Begins, commits or rolls back, as a step of that kind asks. */
     @FunctionalInterface
@@ -35,7 +39,8 @@ final class Transaction {
 
         /** For work whose failure leaves the enclosing transaction usable. */
         static Boundaries savepoints(Connection connection) {
-            return new Boundaries(true, step -> Connections.execute(connection, step.text()));
+            Savepoints savepoints = new Savepoints(connection);
+            return new Boundaries(true, step -> savepoints.execute(step.text()));
         }
     }
 
@@ -66,6 +71,7 @@ final class Transaction {
         handle = created.number();
         this.connection = connection;
         this.boundaries = boundaries;
+        savepoints = new Savepoints(connection);
     }
 
     static Transaction of(Subject subject, Connection connection, Boundaries boundaries) throws SQLException {
@@ -91,6 +97,22 @@ final class Transaction {
         Request request = call.request().text(Connections.dialect(connection).name()).text(PLACEHOLDER);
         Reply created = call.client().invoke(Native::newForget, request.flag(boundaries.isJoined()));
         return new Transaction(created, connection, boundaries);
+    }
+
+    long handle() {
+        return handle;
+    }
+
+    /** Begins work in a transaction that is open. {@code isFresh} says that the application has not used it yet. */
+    Step open(boolean isFresh) throws SQLException {
+        return run(isFresh ? Phase.OPEN_FRESH : Phase.OPEN);
+    }
+
+    /** Lets the engine log why the connection is closed, if its idle limit is the cause. */
+    void diagnoseIfClosed() throws SQLException {
+        if (connection.isClosed()) {
+            run(Phase.DIAGNOSE, request -> request.text(null).number(0).text(""));
+        }
     }
 
     /** Makes a loss of this lease stop the commit. The caller still releases it. */
@@ -184,6 +206,10 @@ final class Transaction {
     }
 
     private Request execute(Step step) throws SQLException {
+        if (step.kind().equals("change") && Savepoints.isAbout(step.text())) {
+            savepoints.execute(step.text());
+            return new Request().text("changed").number(0);
+        }
         // MySQL cannot prepare every statement.
         if (step.parameters().isEmpty()) {
             try (Statement plain = connection.createStatement()) {

@@ -7,12 +7,12 @@ import java.sql.Connection;
 
 /** The view of a connection that work gets. The work cannot end its transaction through it. */
 final class WorkConnection {
-    private final Connection target;
+    private final WorkScope scope;
     private final Connection view;
     private volatile ConfigException refusedRollback;
 
-    WorkConnection(Connection target) {
-        this.target = target;
+    WorkConnection(WorkScope scope) {
+        this.scope = scope;
         view = (Connection) Proxy.newProxyInstance(
                 WorkConnection.class.getClassLoader(), new Class<?>[] {Connection.class}, this::invoke);
     }
@@ -52,8 +52,9 @@ final class WorkConnection {
             }
             throw refusal;
         }
+        scope.noteStatement();
         try {
-            return method.invoke(target, arguments);
+            return method.invoke(scope.connection(), arguments);
         } catch (InvocationTargetException failure) {
             throw failure.getCause();
         }

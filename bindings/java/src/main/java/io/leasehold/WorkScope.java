@@ -2,6 +2,7 @@ package io.leasehold;
 
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
@@ -18,12 +19,15 @@ final class WorkScope {
     private static final ThreadLocal<List<WorkScope>> OPEN = new ThreadLocal<>();
     private static final ThreadLocal<WorkScope> WORKING = new ThreadLocal<>();
     private static final AtomicLong LAST_ID = new AtomicLong();
+    /** It is longer than any limit that enclosing work can have, and the engine never loosens one. */
+    private static final Duration NO_IDLE_LIMIT = Duration.ofDays(24);
 
     private final long id = LAST_ID.incrementAndGet();
     /** It is {@code null} if Spring does not show where the connection is from. */
     private final DataSource source;
     private final Connection connection;
-    private final boolean isSprings;
+    /** It is {@code null} unless Spring has begun the transaction. */
+    private final SpringScope.Refresher refresher;
     /** The leases whose loss must stop the commit. An enclosing transaction may keep some of them. */
     private final Set<Lease> watched = new HashSet<>();
     /** The leases whose fences or rows this transaction has locked. */
@@ -34,14 +38,17 @@ final class WorkScope {
     private LeaseLock ownLock;
     private Lease ownLease;
     private Transaction outermostWork;
+    /** Whether the application is known to have sent no statement. */
+    private boolean isFresh;
     private boolean isSuspended;
     private boolean isSpoiled;
     private boolean isEnding;
 
-    WorkScope(DataSource source, Connection connection, boolean isSprings) {
+    WorkScope(DataSource source, Connection connection, SpringScope.Refresher refresher) {
         this.source = source;
         this.connection = connection;
-        this.isSprings = isSprings;
+        this.refresher = refresher;
+        isFresh = !isSprings();
         if (OPEN.get() == null) {
             OPEN.set(new ArrayList<>());
         }
@@ -69,13 +76,18 @@ final class WorkScope {
 
     /** Returns Spring's current transaction, or {@code null} if that has had no work with {@code db}. */
     static WorkScope ofSpring() {
-        return open().stream().filter(scope -> scope.isSprings && !scope.isSuspended).reduce((outer, inner) -> inner)
+        return open().stream().filter(scope -> scope.isSprings() && !scope.isSuspended).reduce((outer, inner) -> inner)
                 .orElse(null);
     }
 
     /** Returns whether this thread is inside any work, even that of a suspended transaction. */
     static boolean isInsideWork() {
         return WORKING.get() != null;
+    }
+
+    /** Returns the outermost work that this thread is doing in each of its transactions. */
+    static List<Transaction> runningWork() {
+        return open().stream().map(scope -> scope.outermostWork).filter(Objects::nonNull).toList();
     }
 
     /** Returns the machine that this thread's open transactions share. There must be such a transaction. */
@@ -102,15 +114,41 @@ final class WorkScope {
     }
 
     boolean isSprings() {
-        return isSprings;
+        return refresher != null;
+    }
+
+    boolean isFresh() {
+        return isFresh;
+    }
+
+    void noteStatement() {
+        isFresh = false;
+    }
+
+    /** Refreshes what Spring's ORMs have loaded before a lock. Returns {@code null} for other transactions. */
+    SpringScope.LoadedData refreshFor(Lease lease) {
+        return isSprings() ? refresher.refresh(lease) : null;
     }
 
     void setSuspended(boolean suspended) {
         isSuspended = suspended;
     }
 
+    /** Returns joining work as it must run here. Its default limit between statements must not cut an outer one. */
+    Transaction.Subject admit(Transaction.Subject work) {
+        if (outermostWork == null || work.maxIdle() != null) {
+            return work;
+        }
+        return new Transaction.Subject(work.lease(), NO_IDLE_LIMIT, work.waitFor(), work.again());
+    }
+
     /** Notes that this thread begins a piece of work. The result notes its end. */
     Runnable enter(Transaction work) {
+        // Advice of the application may have moved the method to another thread.
+        if (!open().contains(this)) {
+            return () -> { };
+        }
+        Runnable resumePlainWork = PlainWork.suspend();
         WorkScope enclosing = WORKING.get();
         Transaction outermost = outermostWork;
         WORKING.set(this);
@@ -120,6 +158,7 @@ final class WorkScope {
         return () -> {
             outermostWork = outermost;
             WORKING.set(enclosing);
+            resumePlainWork.run();
         };
     }
 
@@ -169,22 +208,24 @@ final class WorkScope {
 
     /** Notes that a lease's work locks its rows here. Throws if that would wait for this thread's own transaction. */
     void claim(Lease lease) throws SQLException {
+        claimed.add(lease);
+        if (kept != null) {
+            kept.noteFence(lease, this);
+        }
+        if (open().size() < 2) {
+            return;
+        }
+        List<Long> inside = keptLocks().transactionsPastFence(lease);
         for (WorkScope other : open()) {
-            if (other != this && other.claimed.contains(lease) && isSameDatabase(other.connection)) {
-                throw ConfigException.ofDatabase(
-                        "an enclosing transaction of this thread already uses " + lease.name() + " with db, so a second"
-                                + " transaction would wait for it forever",
-                        "let the inner work join that transaction, as with the propagation REQUIRED instead of"
-                                + " REQUIRES_NEW, or do it after the commit");
+            if (other != this && !other.isEnding && inside.contains(other.id) && isSameDatabase(other.connection)) {
+                Native.invoke(Native::refuseOtherConnection, Native.NO_HANDLE, new Request().text(lease.name()));
             }
         }
-        claimed.add(lease);
     }
 
     /** Notes that the transaction is ending, so that work in a callback after its commit does not wait for it. */
     void noteEnding() {
         isEnding = true;
-        claimed.clear();
     }
 
     /** Releases the kept leases. It throws nothing, because the work may be committed. */
@@ -209,6 +250,7 @@ final class WorkScope {
         }
         kept = shared;
         shared.begin();
+        claimed.forEach(lease -> shared.noteFence(lease, this));
         if (ownLease != null && !ownLease.isReleased()) {
             shared.adopt(ownLock, LeaseLock.Mode.BEGINS, ownLease, around);
             shared.keep(ownLock, ownLease, this);

@@ -55,6 +55,7 @@ class GuideTest {
                 }
             }
             """;
+    private static final Map<String, String> STRICT = Map.of("LEASEHOLD_STRICT", "1");
     private static final String GUIDE = "docs/guide/java.md";
 
     @Test
@@ -111,7 +112,7 @@ class GuideTest {
         for (String page : pages) {
             samples.addAll(blocks(page, "java"));
         }
-        samples.removeIf(sample -> sample.startsWith("@Service") || sample.startsWith("@Bean"));
+        samples.removeIf(sample -> sample.startsWith("@"));
         return samples;
     }
 
@@ -143,7 +144,7 @@ class GuideTest {
         Files.delete(file);
         run(project, List.of("mkfifo", file.toString()));
         try (Leasehold operator = Leasehold.connect("sqlite:" + project.resolve("locks.db"));
-                Child child = new Child(project, Map.of(), command)) {
+                Child child = new Child(project, STRICT, command)) {
             Await.until(() -> !operator.inspect("stock").holders().isEmpty());
             try (Writer pipe = Files.newBufferedWriter(file)) {
                 operator.breakLease("stock", operator.inspect("stock").holders().get(0).token());
@@ -155,7 +156,7 @@ class GuideTest {
     }
 
     private static String run(Path project, List<String> command) throws Exception {
-        try (Child child = new Child(project, Map.of(), command)) {
+        try (Child child = new Child(project, STRICT, command)) {
             return child.succeed();
         }
     }

@@ -210,7 +210,7 @@ class NestedWorkTest extends WithClients {
             LeaseLock lock = client.lock("a");
             DatabaseLock inner = lock.in(Pools.limited(ledger.source(), new Semaphore(1)));
             assertThatThrownBy(() -> lock.in(ledger.source()).run((lease, connection) -> inner.run(BOOK)))
-                    .isInstanceOf(ConfigException.class).hasMessageContaining("enclosing transaction");
+                    .isInstanceOf(ConfigException.class).hasMessageContaining("would wait for itself");
             assertThat(isFree("a")).isTrue();
         }
     }
@@ -295,7 +295,7 @@ class NestedWorkTest extends WithClients {
                 client.idempotent("first").in(pool).run(BOOK);
                 lock.run(BOOK);
                 return client.idempotent("second").in(pool).run((lease, own) -> lock.run(BOOK));
-            })).isInstanceOf(ConfigException.class).hasMessageContaining("enclosing transaction");
+            })).isInstanceOf(ConfigException.class).hasMessageContaining("would wait for itself");
             assertThat(ledger.effects()).isEqualTo(1);
         }
     }

@@ -124,7 +124,7 @@ class RunTest extends WithClients {
             run.lease().releaseWithCooldown(ofMinutes(10));
             return run.check();
         });
-        assertThat(warnings.all()).singleElement().asString().contains("remove the release");
+        assertThat(warnings.all()).singleElement().asString().contains("LH0582");
         assertThat(other.inspect(name).cooldown()).isPresent();
     }
 

@@ -1,8 +1,10 @@
 package io.leasehold.shedlock;
 
 import io.leasehold.Leasehold;
+import io.leasehold.Mistakes;
 import io.leasehold.ShedLockRun;
 import java.lang.System.Logger.Level;
+import java.util.Map;
 import java.util.Optional;
 
 /** Warns of the URLs with which this provider would not exclude nodes that have ShedLock's Redis provider. */
@@ -17,11 +19,9 @@ final class RedisKeys {
         Optional<String> prefix = ShedLockRun.keyPrefix(client);
         String start = prefix.orElse("lock:") + (client.namespace().isEmpty() ? "" : client.namespace() + ":");
         if (prefix.isEmpty() || start.startsWith("job-lock") && !start.matches("job-lock:[^:]+:")) {
-            ShedLockRun.logger().log(Level.WARNING, "jobs lock the Redis key " + start
-                    + "NAME, and ShedLock's Redis provider locks job-lock:default:NAME. While any node has that"
-                    + " provider, both run each job: put prefix=job-lock:default: in the store's URL, and use no"
-                    + " namespace. If none has it, end this warning with noOldProvider() on the provider's builder, or"
-                    + " with leasehold.shedlock.no-old-provider=true in the Spring Boot starter.");
+            boolean isStrict = Mistakes.isStrict(client);
+            Mistakes.report("shedlock-keys", Mistakes.Moment.BEFORE, isStrict, null, Map.of("prefix", start))
+                    .ifPresent(warning -> ShedLockRun.logger().log(Level.WARNING, warning));
         }
     }
 }

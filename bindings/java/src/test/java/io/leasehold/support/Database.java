@@ -13,7 +13,7 @@ public record Database(String jdbcUrl, String user, String password) {
                 .map(Database::of).toList();
     }
 
-    static Database of(URI uri) {
+    public static Database of(URI uri) {
         String address = "://" + uri.getHost() + ":" + uri.getPort() + uri.getPath();
         String[] login = uri.getUserInfo().split(":", 2);
         return new Database(uri.getScheme().equals("postgres")

@@ -2,6 +2,8 @@ package io.leasehold.spring;
 
 import org.springframework.aop.config.AopConfigUtils;
 import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.ListableBeanFactory;
+import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
@@ -23,8 +25,8 @@ import org.springframework.core.type.AnnotationMetadata;
 final class AnnotationConfiguration {
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-    static StarterClient leaseholdStarterClient(BeanFactory beans) {
-        return new StarterClient(beans);
+    static StarterClient leaseholdStarterClient(BeanFactory beans, Environment environment) {
+        return new StarterClient(beans, environment);
     }
 
     @Bean
@@ -77,8 +79,21 @@ final class AnnotationConfiguration {
 
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-    static LockedValidator leaseholdLockedValidator(ConfigurableListableBeanFactory beans) {
-        return new LockedValidator(beans);
+    static LockedValidator leaseholdLockedValidator(ConfigurableListableBeanFactory beans, Environment environment) {
+        return new LockedValidator(beans, environment);
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static InnermostAdvice leaseholdInnermostAdvice() {
+        return new InnermostAdvice();
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    @ConditionalOnClass(name = {LoadedObjects.JPA_HOLDER, LoadedObjects.HIBERNATE_SESSION})
+    static SmartInitializingSingleton leaseholdWholeCollections(ListableBeanFactory beans) {
+        return () -> WholeCollections.watch(beans);
     }
 
     /** The declared type needs no spring-tx, which the application may not have. */

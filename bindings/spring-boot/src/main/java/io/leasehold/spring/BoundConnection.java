@@ -76,6 +76,13 @@ record BoundConnection(TransactionStatus status, JdbcTransactionObjectSupport tr
         return hasOtherThan(holder());
     }
 
+    /** Returns the pool of this transaction. Unlike {@link #sourceOf}, it leaves a lazy connection unopened. */
+    Optional<DataSource> source() {
+        return TransactionSynchronizationManager.getResourceMap().entrySet().stream()
+                .filter(bound -> bound.getKey() instanceof DataSource && bound.getValue() == holder())
+                .map(bound -> (DataSource) bound.getKey()).findFirst();
+    }
+
     /** Returns the pool of a connection that is bound to this thread. */
     static Optional<DataSource> sourceOf(Connection connection) {
         Connection target = DataSourceUtils.getTargetConnection(connection);

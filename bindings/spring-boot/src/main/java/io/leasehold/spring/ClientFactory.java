@@ -33,6 +33,7 @@ final class ClientFactory {
         Optional.ofNullable(properties.getNamespace()).ifPresent(builder::namespace);
         Optional.ofNullable(properties.getTimeout()).ifPresent(builder::timeout);
         Optional.ofNullable(properties.getCircuitBreaker()).ifPresent(builder::circuitBreaker);
+        Optional.ofNullable(properties.getStrict()).ifPresent(builder::strict);
         Optional.ofNullable(environment.getProperty("spring.application.name")).filter(name -> !name.isBlank())
                 .ifPresent(builder::program);
         return builder;

@@ -13,6 +13,7 @@ import org.springframework.aop.support.annotation.AnnotationMatchingPointcut;
 /**
  * Ties the transaction of an annotated method to its leases, so that a loss rolls it back. It must run inside the
  * transaction's advisor. Both have the lowest precedence, so the bean that is registered later is the inner one.
+ * Aspects without an order run inside this one, and {@link InnermostAdvice} inside those.
  */
 final class CommitCheckAdvisor extends DefaultPointcutAdvisor {
     static final String ROLLED_BACK = "its transaction was rolled back";
@@ -23,7 +24,7 @@ final class CommitCheckAdvisor extends DefaultPointcutAdvisor {
         super(pointcut(), (MethodInterceptor) CommitCheckAdvisor::invoke);
     }
 
-    private static Pointcut pointcut() {
+    static Pointcut pointcut() {
         return new ComposablePointcut(new AnnotationMatchingPointcut(null, Locked.class, true))
                 .union(new AnnotationMatchingPointcut(null, LockedJob.class, true))
                 .union(new AnnotationMatchingPointcut(null, Idempotent.class, true));
@@ -43,7 +44,9 @@ final class CommitCheckAdvisor extends DefaultPointcutAdvisor {
         // A retry may have swallowed the interrupt of a loss.
         leases.forEach(Lease::check);
         boolean isCallers = CallerTransaction.isCurrent();
-        if (!isCallers) {
+        if (isCallers) {
+            call.refuseIfDoneBeforeCommit();
+        } else {
             Transactions.afterCompletion(isCommitted -> {
                 call.setUndone(isCommitted ? null : ROLLED_BACK);
                 if (isCommitted) {
@@ -52,7 +55,7 @@ final class CommitCheckAdvisor extends DefaultPointcutAdvisor {
             });
         }
         try {
-            Object value = CallerTransaction.observe(() -> call.proceed(invocation::proceed));
+            Object value = CallerTransaction.observe(() -> call.proceed(invocation));
             if (isCallers && Transactions.rollsBackToSavepoint()) {
                 call.setUndone(ROLLED_BACK);
             }

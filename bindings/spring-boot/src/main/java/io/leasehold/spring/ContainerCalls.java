@@ -4,6 +4,7 @@ import java.lang.annotation.Annotation;
 import java.lang.reflect.Method;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.stream.Stream;
 import org.springframework.beans.factory.Aware;
@@ -26,20 +27,23 @@ final class ContainerCalls {
     private ContainerCalls() {
     }
 
-    /** Returns a warning if Spring calls this method so. {@code definition} is {@code null} for an inner bean. */
-    static Optional<String> warning(
+    /** Returns the details if Spring calls a method so. {@code definition} is {@code null} for an inner bean. */
+    static Optional<Map<String, String>> find(
             Class<? extends Annotation> annotation, Method method, Class<?> type, BeanDefinition definition) {
         AbstractBeanDefinition named = definition instanceof AbstractBeanDefinition it ? it : null;
-        String start = Declarations.title(annotation, method) + " takes no lock when Spring calls it to ";
+        String title = Declarations.title(annotation, method);
         if (hasAny(method, CREATION) || isOf(InitializingBean.class, method, type) || isOf(Aware.class, method, type)
                 || named != null && isNamed(method, named.getInitMethodNames())) {
-            return Optional.of(start + "set up the bean, which has no proxy yet. Call it from an ApplicationRunner,"
-                    + " or make it an @EventListener(ContextRefreshedEvent.class).");
+            return Optional.of(Map.of("function", title,
+                    "cause", "Spring calls it to set up the bean, which has no proxy yet",
+                    "advice", "call it from an ApplicationRunner, or make it an"
+                            + " @EventListener(ContextRefreshedEvent.class)"));
         }
         if (hasAny(method, DESTRUCTION) || isOf(DisposableBean.class, method, type)
                 || isDestroyMethod(method, type, named == null ? null : named.getDestroyMethodNames())) {
-            return Optional.of(start + "destroy the bean, because that call bypasses the proxy."
-                    + " Do the work in an @EventListener(ContextClosedEvent.class).");
+            return Optional.of(Map.of("function", title,
+                    "cause", "Spring calls it to destroy the bean, and that call bypasses the proxy",
+                    "advice", "do the work in an @EventListener(ContextClosedEvent.class)"));
         }
         return Optional.empty();
     }

@@ -5,7 +5,6 @@ import io.leasehold.JobResult;
 import io.leasehold.SpringWork;
 import java.util.Map;
 import java.util.Optional;
-import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
 
@@ -41,25 +40,32 @@ final class DatabaseRun {
         return type.cast(HELD.get().get(new Key(type, name)));
     }
 
-    /** Does the work in the method's transaction. Any exception rolls that back, also a checked one. */
-    Object transact(Body body) throws Throwable {
-        BoundConnection bound = Statements.get(title, () -> BoundConnection.current(title));
+    String title() {
+        return title;
+    }
+
+    Kind kind() {
+        return kind;
+    }
+
+    /** Adds the work to the method's transaction. */
+    SpringWork.Part join(JoinedTransaction transaction, ChosenSchema schema) {
+        SpringWork.Part part = Statements.get(title, () -> transaction.add(title, work, schema, this::end));
+        openParts++;
+        return part;
+    }
+
+    /** Claims the row or passes the fence, and returns whether the work must be done. */
+    boolean open(SpringWork.Part part, boolean isFresh) {
         try {
-            SpringWork.Part part = Statements.get(title, () -> JoinedTransaction.of(bound).add(title, work, this::end));
-            openParts++;
-            if (kind != Kind.LOCK) {
-                BegunTransactions.noteSafeToRepeat(bound.holder());
-            }
-            if (open(part)) {
-                return perform(bound, part, body);
-            }
-            if (kind == Kind.JOB) {
+            boolean isDue = Statements.get(title, () -> part.open(isFresh));
+            if (!isDue && kind == Kind.JOB) {
                 skip = part.skip();
             }
-            return part.replay();
-        } catch (Throwable failure) {
-            bound.status().setRollbackOnly();
-            throw failure;
+            return isDue;
+        } catch (BusyException blocked) {
+            busy = blocked;
+            throw blocked;
         }
     }
 
@@ -92,50 +98,6 @@ final class DatabaseRun {
             held.remove(key);
             onEnd.run();
         };
-    }
-
-    private boolean open(SpringWork.Part part) {
-        try {
-            return Statements.get(title, part::open);
-        } catch (BusyException blocked) {
-            busy = blocked;
-            throw blocked;
-        }
-    }
-
-    private Object perform(BoundConnection bound, SpringWork.Part part, Body body) throws Throwable {
-        Object value;
-        try {
-            value = proceedWatched(bound, body);
-            // The flush sets versions and generated values, which the stored result must have.
-            if (kind == Kind.CALL && !SpringWork.isFailure(value) && !bound.status().isRollbackOnly()) {
-                bound.flush();
-            }
-        } catch (Throwable failure) {
-            part.abort(failure);
-            throw failure;
-        }
-        if (SpringWork.isFailure(value)) {
-            part.abort(new IllegalStateException(title + " has returned a failure"));
-            bound.status().setRollbackOnly();
-            return value;
-        }
-        return Statements.get(title, () -> part.close(value));
-    }
-
-    /** Runs the method, and warns if Spring has given it a connection outside its transaction. */
-    private Object proceedWatched(BoundConnection bound, Body body) throws Throwable {
-        boolean isBesideAnother = Statements.get(title, bound::isBesideAnother);
-        Set<Object> earlier = BoundConnection.boundSources();
-        try {
-            return LockedCall.finished(body.proceed());
-        } finally {
-            if (isBesideAnother || !earlier.containsAll(BoundConnection.boundSources())) {
-                Transactions.warnOnce("other-data-source", title, Map.of("function", title,
-                        "advice", "name the transaction manager of the DataSource that it writes to in @Transactional,"
-                                + " or give it to the LeaseholdTemplate"));
-            }
-        }
     }
 
     private void end(boolean hasEffect) {

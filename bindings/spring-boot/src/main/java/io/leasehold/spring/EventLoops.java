@@ -1,7 +1,8 @@
 package io.leasehold.spring;
 
-import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
+import io.leasehold.Mistakes;
+import io.leasehold.Mistakes.Moment;
+import java.util.Map;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.util.ClassUtils;
 import reactor.core.scheduler.Schedulers;
@@ -10,7 +11,6 @@ import reactor.core.scheduler.Schedulers;
 final class EventLoops {
     private static final boolean HAS_REACTOR =
             ClassUtils.isPresent("reactor.core.scheduler.Schedulers", EventLoops.class.getClassLoader());
-    private static final Set<String> WARNED = ConcurrentHashMap.newKeySet();
 
     private EventLoops() {
     }
@@ -19,17 +19,17 @@ final class EventLoops {
         return HAS_REACTOR && Schedulers.isInNonBlockingThread() || isNettys(Thread.currentThread().getClass());
     }
 
-    /** Warns, once for each method, of a call that is about to wait for the store on an event loop. */
-    static void warnIfBlocked(String title, String advice) {
-        if (isCurrentThread() && WARNED.add(title)) {
-            LogFactory.getLog(Locked.class).warn(title + " blocks the event loop " + Thread.currentThread().getName()
-                    + ", which may keep the lock's holder from finishing. " + advice + ".");
+    /** Warns, once for each method, of a call that is about to wait on an event loop for a lock, a job or a key. */
+    static void warnIfBlocked(String title, Object wanted, String advice) {
+        if (isCurrentThread()) {
+            Mistakes.report("blocked-event-loop", Moment.BEFORE, Mistakes.isStrict(wanted), title,
+                    Map.of("function", title, "advice", advice)).ifPresent(LogFactory.getLog(Locked.class)::warn);
         }
     }
 
-    /** Like {@link #warnIfBlocked(String, String)}, for an annotation that has no form without blocking. */
-    static void warnIfBlocked(String title) {
-        warnIfBlocked(title, "Call it in Mono.fromCallable(..).subscribeOn(Schedulers.boundedElastic())");
+    /** Like {@link #warnIfBlocked(String, Object, String)}, for an annotation that has no form without blocking. */
+    static void warnIfBlocked(String title, Object wanted) {
+        warnIfBlocked(title, wanted, "call it in Mono.fromCallable(..).subscribeOn(Schedulers.boundedElastic())");
     }
 
     private static boolean isNettys(Class<?> thread) {

@@ -3,6 +3,7 @@ package io.leasehold.spring;
 import io.leasehold.Leasehold;
 import io.leasehold.LeaseholdException;
 import java.util.Map;
+import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnExpression;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
@@ -12,8 +13,9 @@ import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 
-/** The health indicator {@code leasehold}, which reads one lock. Its interface moved in Spring Boot 4. */
+/** The health indicator {@code leasehold}, which reads one lock and looks for the tables of {@code db}. */
 final class HealthConfiguration {
+    /** The interface has moved in Spring Boot 4. */
     private static final String BOOT_4 = "org.springframework.boot.health.contributor.HealthIndicator";
     private static final String ENABLED =
             "${management.health.leasehold.enabled:${management.health.defaults.enabled:true}}";
@@ -22,9 +24,10 @@ final class HealthConfiguration {
     }
 
     private record Report(String status, Map<String, String> details) {
-        static Report of(Leasehold client) {
+        static Report of(Leasehold client, RequiredTables tables) {
             try {
                 client.inspect("health");
+                tables.check();
                 return new Report("UP", Map.of("store", client.store()));
             } catch (LeaseholdException error) {
                 return new Report("DOWN",
@@ -39,9 +42,10 @@ final class HealthConfiguration {
     static final class Boot4 {
         @Bean
         @ConditionalOnMissingBean(name = {"leaseholdHealthIndicator", "leaseholdHealthContributor"})
-        HealthIndicator leaseholdHealthIndicator(StarterClient client) {
+        HealthIndicator leaseholdHealthIndicator(StarterClient client, ListableBeanFactory beans) {
+            RequiredTables tables = new RequiredTables(beans);
             return () -> {
-                Report report = Report.of(client.get());
+                Report report = Report.of(client.get(), tables);
                 return Health.status(report.status()).withDetails(report.details()).build();
             };
         }
@@ -54,9 +58,11 @@ final class HealthConfiguration {
     static final class Boot3 {
         @Bean
         @ConditionalOnMissingBean(name = {"leaseholdHealthIndicator", "leaseholdHealthContributor"})
-        org.springframework.boot.actuate.health.HealthIndicator leaseholdHealthIndicator(StarterClient client) {
+        org.springframework.boot.actuate.health.HealthIndicator leaseholdHealthIndicator(
+                StarterClient client, ListableBeanFactory beans) {
+            RequiredTables tables = new RequiredTables(beans);
             return () -> {
-                Report report = Report.of(client.get());
+                Report report = Report.of(client.get(), tables);
                 return org.springframework.boot.actuate.health.Health.status(report.status())
                         .withDetails(report.details()).build();
             };

@@ -3,10 +3,10 @@ package io.leasehold.spring;
 import io.leasehold.IdempotentCall;
 import io.leasehold.JsonCodec;
 import io.leasehold.Lease;
-import io.leasehold.Mistakes;
 import io.leasehold.SpringWork;
 import java.lang.reflect.Method;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.UnaryOperator;
 import org.aopalliance.intercept.MethodInvocation;
@@ -48,18 +48,23 @@ final class IdempotentAdvisor extends MethodAdvisor<IdempotentMethod> {
 
     @Override
     IdempotentMethod read(Method method, Class<?> beanClass, UnaryOperator<String> placeholders) {
-        IdempotentMethod read = IdempotentMethod.of(method, beanClass, placeholders);
+        IdempotentMethod read = IdempotentMethod.of(method, beanClass, placeholders, isStrict());
         String other = titles.putIfAbsent(read.key().shape(), read.title());
         if (other != null && !other.equals(read.title())) {
-            Mistakes.warning("shared-key-form", null, Map.of("function", read.title(), "other", other,
-                    "example", "\"'refund:' + #id\"")).ifPresent(LOG::warn);
+            Reports.ofDeclaration(Idempotent.class, "shared-key-form", isStrict(),
+                    Map.of("function", read.title(), "other", other, "example", "\"'refund:' + #id\""));
         }
         return read;
     }
 
     @Override
+    Optional<DatabaseUse> databaseUse(IdempotentMethod method) {
+        return method.db();
+    }
+
+    @Override
     Object invoke(IdempotentMethod method, MethodInvocation invocation) throws Throwable {
-        EventLoops.warnIfBlocked(method.title());
+        EventLoops.warnIfBlocked(method.title(), client());
         String key = method.key(invocation.getArguments());
         IdempotentCall call = method.call(client(), properties(), key, invocation.getArguments());
         JsonCodec<Object> codec = Codecs.isText(method.result()) ? null : codecs.of(method.result());
@@ -96,7 +101,7 @@ final class IdempotentAdvisor extends MethodAdvisor<IdempotentMethod> {
         if (held != null) {
             return proceed(title, held, invocation);
         }
-        MethodCall.of(invocation).noteNewLease(title);
+        MethodCall.of(invocation).noteNewKey(title, work.lease());
         try {
             return proceed(title, work.lease(), invocation);
         } finally {
@@ -109,6 +114,7 @@ final class IdempotentAdvisor extends MethodAdvisor<IdempotentMethod> {
     }
 
     private static Object work(IdempotentMethod method, Lease lease, MethodInvocation invocation) throws Exception {
+        MethodCall.of(invocation).noteUnrecorded(lease);
         Object value = proceed(method.title(), lease, invocation);
         if (MethodCall.of(invocation).undoneReason() != null) {
             throw new Undone(value);

@@ -2,13 +2,17 @@ package io.leasehold.spring;
 
 import io.leasehold.IdempotentCall;
 import io.leasehold.Leasehold;
+import io.leasehold.Mistakes;
+import io.leasehold.Mistakes.Moment;
 import io.leasehold.SpringWork;
 import java.lang.reflect.Method;
 import java.lang.reflect.Type;
 import java.time.Duration;
+import java.util.Map;
 import java.util.Optional;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.core.GenericTypeResolver;
 import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.MergedAnnotation;
@@ -20,7 +24,8 @@ record IdempotentMethod(String title, NameExpression key, Optional<NameExpressio
         Type result, Optional<DatabaseUse> db) {
 
     /** Throws {@link IllegalStateException} if the method would run unlocked, or its result could not be replayed. */
-    static IdempotentMethod of(Method method, Class<?> beanClass, UnaryOperator<String> placeholders) {
+    static IdempotentMethod of(
+            Method method, Class<?> beanClass, UnaryOperator<String> placeholders, boolean isStrict) {
         String title = Declarations.title(Idempotent.class, method);
         MergedAnnotation<Idempotent> found = Declarations.annotations(method).get(Idempotent.class);
         Idempotent idempotent = found.synthesize();
@@ -30,9 +35,10 @@ record IdempotentMethod(String title, NameExpression key, Optional<NameExpressio
             Type result = GenericTypeResolver.resolveType(method.getGenericReturnType(), beanClass);
             DeferredWork.requireValue(ResolvableType.forMethodReturnType(method, beanClass).toClass());
             Codecs.check(result);
-            return new IdempotentMethod(title, new NameExpression(placeholders.apply(idempotent.value()), annotated),
+            return new IdempotentMethod(title,
+                    new NameExpression(placeholders.apply(idempotent.value()), annotated, isStrict),
                     Optional.of(placeholders.apply(idempotent.fingerprint())).filter(text -> !text.isBlank())
-                            .map(text -> new NameExpression(text, annotated)),
+                            .map(text -> new NameExpression(text, annotated, isStrict)),
                     Declarations.duration("waitFor", placeholders.apply(idempotent.waitFor())),
                     readRemember(placeholders.apply(idempotent.remember()), idempotent.db()),
                     Declarations.ttl(placeholders.apply(idempotent.ttl())),
@@ -50,6 +56,11 @@ record IdempotentMethod(String title, NameExpression key, Optional<NameExpressio
     IdempotentCall call(Leasehold client, LeaseholdProperties defaults, String name, Object[] arguments) {
         Optional<Fingerprint> content =
                 fingerprint.map(expression -> evaluate("fingerprint", () -> Fingerprint.of(expression, arguments)));
+        content.map(Fingerprint::unstableType).ifPresent(type -> {
+            Map<String, String> details = Map.of("function", title, "type", type);
+            Mistakes.report("unstable-fingerprint", Moment.BEFORE, Mistakes.isStrict(client), title, details)
+                    .ifPresent(LogFactory.getLog(Idempotent.class)::warn);
+        });
         IdempotentCall call = client.idempotent(name).ttl(ttl.orElse(defaults.getTtl()));
         call = SpringWork.describe(call, title, content.map(Fingerprint::canonical).orElse(null));
         call = content.map(Fingerprint::text).map(call::fingerprint).orElse(call);

@@ -1,9 +1,10 @@
 package io.leasehold.spring;
 
 import io.leasehold.Leasehold;
+import io.leasehold.Mistakes;
 import io.leasehold.SpringLocks;
+import java.util.Map;
 import java.util.stream.Stream;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.core.env.Environment;
 
@@ -19,9 +20,9 @@ final class IgnoredStoreWarning implements BeanPostProcessor {
     public Object postProcessAfterInitialization(Object bean, String name) {
         if (bean instanceof Leasehold client && SpringLocks.isLocalWithoutUrl(client) && !hasVariable()) {
             Stream.of("leasehold.url", "leasehold.store").filter(environment::containsProperty).findFirst().ifPresent(
-                    property -> LogFactory.getLog(IgnoredStoreWarning.class).warn(property + " does not apply to the"
-                            + " application's own bean " + name + "; using " + client.store() + ", which locks on this"
-                            + " machine only. Remove that bean, or pass it the store's URL."));
+                    property -> Reports.ofDeclaration(IgnoredStoreWarning.class, "ignored-store",
+                            Mistakes.isStrict(client) || Reports.isStrict(environment),
+                            Map.of("setting", property, "name", name, "store", client.store())));
         }
         return bean;
     }

@@ -38,6 +38,11 @@ final class JobAdvisor extends MethodAdvisor<JobMethod> {
     }
 
     @Override
+    Optional<DatabaseUse> databaseUse(JobMethod method) {
+        return method.db();
+    }
+
+    @Override
     Object invoke(JobMethod method, MethodInvocation invocation) throws Throwable {
         if (CurrentJob.isRunning(method.name())) {
             enter(method, CurrentJob.get(), invocation);
@@ -48,7 +53,7 @@ final class JobAdvisor extends MethodAdvisor<JobMethod> {
             enter(method, held, invocation);
             return CurrentJob.proceedWith(held, invocation::proceed);
         }
-        EventLoops.warnIfBlocked(method.title());
+        EventLoops.warnIfBlocked(method.title(), client());
         try {
             JobResult<Object> result = job(method).run(run -> work(method, run, invocation));
             if (result instanceof JobResult.Skipped<?> skip) {
@@ -61,7 +66,7 @@ final class JobAdvisor extends MethodAdvisor<JobMethod> {
     }
 
     private static Object work(JobMethod method, JobRun run, MethodInvocation invocation) throws Exception {
-        MethodCall.of(invocation).noteNewLease(method.title());
+        MethodCall.of(invocation).noteNewLock(method.title(), run.lease());
         Optional<DatabaseRun> inDatabase = enter(method, run, invocation);
         CurrentJob.proceedWith(run, invocation::proceed);
         inDatabase.filter(DatabaseRun::isOpen)
@@ -72,6 +77,9 @@ final class JobAdvisor extends MethodAdvisor<JobMethod> {
     private static Optional<DatabaseRun> enter(JobMethod method, JobRun run, MethodInvocation invocation) {
         MethodCall call = MethodCall.of(invocation);
         call.add(run);
+        if (method.db().isEmpty()) {
+            call.noteUnrecorded(run.lease());
+        }
         return method.db().map(db -> addDatabaseRun(method.title(), db, run, call));
     }
 

@@ -3,7 +3,7 @@ package io.leasehold.spring;
 import java.lang.reflect.Method;
 import java.time.Duration;
 import java.time.ZoneId;
-import org.apache.commons.logging.LogFactory;
+import java.util.Map;
 import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.factory.BeanFactory;
@@ -127,8 +127,9 @@ final class JobSchedulingProcessor extends ScheduledAnnotationBeanPostProcessor 
                         registrar::getScheduler, () -> jobs.isActive(job), beans.getBean(JobShutdown.class));
             }
             if (!scheduled.scheduler().isEmpty()) {
-                LogFactory.getLog(LockedJob.class).warn(job.title() + " runs on a thread of its own, not on the"
-                        + " scheduler " + scheduled.scheduler() + ". Remove that attribute.");
+                Reports.ofDeclaration(LockedJob.class, "ignored-option", advisor.isStrict(), Map.of(
+                        "option", "the scheduler " + scheduled.scheduler(),
+                        "cause", job.title() + " runs on a thread of its own", "advice", "remove that attribute"));
             }
             FailureReporter reporter = new FailureReporter(registrar::getScheduler, scheduled.scheduler());
             jobs.addCron(task, cron, zone(scheduled), reporter);

@@ -31,13 +31,16 @@ final class JoinedTransaction implements TransactionSynchronization {
     private static final class Member {
         private final String title;
         private final SpringWork.Part part;
+        private final ChosenSchema schema;
         private final Consumer<Boolean> onEnd;
         private boolean isUndone;
         private boolean isVerified;
+        private boolean isExempt;
 
-        Member(String title, SpringWork.Part part, Consumer<Boolean> onEnd) {
+        Member(String title, SpringWork.Part part, ChosenSchema schema, Consumer<Boolean> onEnd) {
             this.title = title;
             this.part = part;
+            this.schema = schema;
             this.onEnd = onEnd;
         }
     }
@@ -54,7 +57,8 @@ final class JoinedTransaction implements TransactionSynchronization {
         this.bound = bound;
         holder = bound.holder();
         isWatched = BegunTransactions.of(holder) != null;
-        scope = new SpringScope(BoundConnection.sourceOf(bound.connection()).orElse(null), bound.connection());
+        scope = new SpringScope(bound.source().orElse(null), bound.connection(),
+                lease -> LoadedObjects.refresh("the work of " + lease.name(), lease));
     }
 
     static JoinedTransaction of(BoundConnection bound) {
@@ -81,10 +85,16 @@ final class JoinedTransaction implements TransactionSynchronization {
     }
 
     /** Adds work. {@code onEnd} is told after the transaction whether it has taken effect. */
-    SpringWork.Part add(String title, SpringWork work, Consumer<Boolean> onEnd) throws SQLException {
+    SpringWork.Part add(String title, SpringWork work, ChosenSchema schema, Consumer<Boolean> onEnd)
+            throws SQLException {
         SpringWork.Part part = work.joinIn(scope);
-        members.add(new Member(title, part, onEnd));
+        members.add(new Member(title, part, schema, onEnd));
         return part;
+    }
+
+    /** Notes that the claim of a repeat is rolled back on purpose. The first call's own claim has the result. */
+    void exempt(SpringWork.Part repeat) {
+        members.stream().filter(member -> member.part == repeat).forEach(member -> member.isExempt = true);
     }
 
     boolean isEnding() {
@@ -98,8 +108,8 @@ final class JoinedTransaction implements TransactionSynchronization {
         }
         bound.flush();
         for (Member member : members) {
-            if (!member.isUndone) {
-                Statements.run(member.title, member.part::verify);
+            if (!member.isUndone && !member.isExempt) {
+                Statements.run(member.title, () -> member.schema.within(member.part::verify));
                 member.isVerified = true;
             }
         }
@@ -145,7 +155,7 @@ final class JoinedTransaction implements TransactionSynchronization {
         // Work that a callback has added during the commit would otherwise get no marker.
         for (Member member : members) {
             if (!member.isUndone && !member.isVerified) {
-                member.part.confirm();
+                Statements.run(member.title, () -> member.schema.within(member.part::confirm));
             }
         }
     }

@@ -2,8 +2,8 @@ package io.leasehold.spring;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.stream.Stream;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.Binder;
@@ -32,6 +32,8 @@ class LeaseholdProperties {
     private Duration ttl = Duration.ofSeconds(30);
     /** How long a @Locked method waits for its lock. */
     private Duration waitFor = Duration.ofSeconds(10);
+    /** Whether a mistake in the application throws instead of logging a warning. Turn it on in tests. */
+    private Boolean strict;
     private final Shedlock shedlock = new Shedlock();
 
     static Duration checkedTtl(Duration ttl) {
@@ -49,8 +51,8 @@ class LeaseholdProperties {
             String name = "leasehold." + property;
             String value = binder.bind(name, String.class).orElse("").strip();
             if (value.matches("\\+?0*[1-9]\\d*")) {
-                LogFactory.getLog(LeaseholdProperties.class).warn(name + "=" + value + " has no unit, so it means "
-                        + value + " milliseconds. Write " + value + "s for seconds, or " + value + "ms to keep it.");
+                Reports.ofDeclaration(LeaseholdProperties.class, "missing-unit", Reports.isStrict(environment),
+                        Map.of("setting", name, "value", value));
             }
         }
     }
@@ -62,6 +64,14 @@ class LeaseholdProperties {
 
     private static String text(String value) {
         return value == null || value.isBlank() ? null : value.strip();
+    }
+
+    public Boolean getStrict() {
+        return strict;
+    }
+
+    public void setStrict(Boolean value) {
+        strict = value;
     }
 
     public String getUrl() {

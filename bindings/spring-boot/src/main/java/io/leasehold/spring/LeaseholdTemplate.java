@@ -155,7 +155,7 @@ public final class LeaseholdTemplate {
         Assert.notNull(job, "job must not be null");
         Assert.notNull(work, "work must not be null");
         String title = TITLE + TransactionWarnings.place();
-        EventLoops.warnIfBlocked(title);
+        EventLoops.warnIfBlocked(title, job);
         MethodInterceptor advice = invocation -> {
             JobResult<Object> result = SpringJobs.withDatabase(job).run(run -> attempt(title, run, invocation));
             return result instanceof JobResult.Ran<Object> ran ? ran.value() : result;
@@ -184,7 +184,7 @@ public final class LeaseholdTemplate {
         Assert.notNull(work, "work must not be null");
         String function = SpringWork.functionOf(call, work);
         String title = TITLE + function;
-        EventLoops.warnIfBlocked(title);
+        EventLoops.warnIfBlocked(title, call);
         IdempotentCall described = SpringWork.describe(call, function, null);
         MethodInterceptor advice = invocation -> {
             MethodRoute route = new MethodRoute(title, db, proxy.transactionAdvice(), invocation);
@@ -198,7 +198,7 @@ public final class LeaseholdTemplate {
         MethodInvocation invocation = ((ProxyMethodInvocation) original).invocableClone();
         MethodCall.begin(invocation);
         MethodCall call = MethodCall.of(invocation);
-        call.noteNewLease(title);
+        call.noteNewLock(title, run.lease());
         call.add(run);
         DatabaseRun inDatabase = JobAdvisor.addDatabaseRun(title, db, run, call);
         Object value = CurrentJob.proceedWith(run, invocation::proceed);

@@ -2,6 +2,7 @@ package io.leasehold.spring;
 
 import java.lang.reflect.Method;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.CompletionStage;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
@@ -22,7 +23,12 @@ final class LockedAdvisor extends MethodAdvisor<LockedMethod> {
 
     @Override
     LockedMethod read(Method method, Class<?> beanClass, UnaryOperator<String> placeholders) {
-        return LockedMethod.of(method, beanClass, placeholders);
+        return LockedMethod.of(method, beanClass, placeholders, isStrict());
+    }
+
+    @Override
+    Optional<DatabaseUse> databaseUse(LockedMethod method) {
+        return method.db();
     }
 
     @Override

@@ -3,11 +3,14 @@ package io.leasehold.spring;
 import io.leasehold.BusyException;
 import io.leasehold.Lease;
 import io.leasehold.LeaseLostException;
+import io.leasehold.Mistakes;
+import io.leasehold.Mistakes.Moment;
 import io.leasehold.ReentrantLeaseLock;
 import io.leasehold.SpringScope;
 import io.leasehold.SpringWork;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
@@ -60,7 +63,8 @@ final class LockedCall {
         }
         CompletionStage<?> work;
         if (holding.lease().isPresent()) {
-            MethodCall.of(invocation).noteNewLease(request.use().title());
+            noteNewLease(holding.lease().get());
+            caller.onJoin(this::reportIfUnfenced);
         }
         MethodCall.of(invocation).setHoldings(List.of(holding));
         try {
@@ -84,8 +88,7 @@ final class LockedCall {
         Holding holding = acquire(request::enter);
         return holding == null ? request.skippedValue() : runThen(holding, entered.getHoldCount() == 1, lease -> {
             if (entered.getHoldCount() == 1 && !keepInWork(lease) && caller.isJoined()) {
-                Transactions.holdUntilEnd(request.use(), lease, entered::unlock);
-                lendIfJoined(lease);
+                Transactions.holdUntilEnd(lease, entered::unlock);
                 lease.check();
             } else {
                 entered.unlock();
@@ -98,7 +101,6 @@ final class LockedCall {
         return holding == null ? request.skippedValue() : runThen(holding, true, lease -> {
             if (!keepInWork(lease) && caller.isJoined()) {
                 Transactions.keepUntilEnd(request.use(), lease);
-                lendIfJoined(lease);
                 lease.check();
             } else {
                 lease.close();
@@ -108,26 +110,35 @@ final class LockedCall {
 
     /** Tells enclosing work with {@code db} of a lease that will last until its transaction ends. */
     private void beginInWork(Lease lease) {
-        if (SpringScope.isWorking()) {
+        if (SpringScope.isWorking() && request.use().access() == Access.EXCLUSIVE) {
             caller.onJoin(() -> SpringScope.begin(request.lock(), lease));
-        } else if (!Transactions.isOpen() && request.use().db().isEmpty()) {
+        } else if (Transactions.isOpen()) {
+            caller.onJoin(this::reportIfUnfenced);
+        } else if (request.use().db().isEmpty()) {
             SpringScope.begin(request.lock(), lease);
         }
     }
 
-    private void lendIfJoined(Lease lease) {
-        if (request.use().db().isPresent()) {
-            SpringScope.lend(request.lock(), lease);
+    /** A semaphore protects no data, so it does not matter what its caller's transaction has read. */
+    private void reportIfUnfenced() {
+        LockUse use = request.use();
+        if (use.db().isEmpty() && use.access() != Access.PERMIT) {
+            Reports.ofTransaction("kept-without-db", Moment.BEFORE, Mistakes.isStrict(request.lock()), use.title(),
+                    Map.of("function", use.title(),
+                            "advice", "put @Locked on the method that begins the transaction, or set db = true"));
         }
     }
 
-    /** Returns whether the transaction of enclosing work with {@code db} has taken over the lease. */
+    /** Returns whether a transaction that has work with {@code db} has taken over the lease. */
     private boolean keepInWork(Lease lease) {
+        if (request.use().db().isPresent()) {
+            return caller.isJoined() && SpringScope.keepFenced(request.lock(), lease);
+        }
         // The work of in(dataSource) may end before a transaction of Spring in which the method has written.
         if (Transactions.isOpen() && !(caller.isJoined() && SpringScope.isWorking())) {
             return false;
         }
-        return request.use().db().isEmpty() && SpringScope.keep(request.lock(), lease);
+        return SpringScope.keep(request.lock(), lease);
     }
 
     private Object runThen(Holding holding, boolean isNew, Consumer<Lease> end) throws Throwable {
@@ -147,7 +158,7 @@ final class LockedCall {
     private Object proceed(Holding holding, boolean isNew) throws Throwable {
         MethodCall call = MethodCall.of(invocation);
         if (isNew) {
-            call.noteNewLease(request.use().title());
+            noteNewLease(holding.lease().orElseThrow());
         }
         List<DatabaseRun> runs = databaseRuns(holding, isNew);
         runs.forEach(call::add);
@@ -159,6 +170,12 @@ final class LockedCall {
                 return request.skippedValue();
             }
             throw busy;
+        }
+    }
+
+    private void noteNewLease(Lease lease) {
+        if (request.use().access() != Access.PERMIT) {
+            MethodCall.of(invocation).noteNewLock(request.use().title(), lease);
         }
     }
 
@@ -190,7 +207,7 @@ final class LockedCall {
     private CompletableFuture<Void> endOfTransaction(Holding holding) {
         CompletableFuture<Void> end = new CompletableFuture<>();
         if (caller.isJoined() && holding.lease().isPresent()) {
-            Transactions.holdUntilEnd(request.use(), holding.lease().get(), () -> end.complete(null));
+            Transactions.holdUntilEnd(holding.lease().get(), () -> end.complete(null));
         } else {
             end.complete(null);
         }
@@ -207,7 +224,7 @@ final class LockedCall {
     /** Returns {@code null} if the call is skipped. */
     private Holding acquire(Acquire acquire) throws Exception {
         String title = request.use().title();
-        EventLoops.warnIfBlocked(title, "Return a Mono or a CompletableFuture from it");
+        EventLoops.warnIfBlocked(title, request.lock(), "return a Mono or a CompletableFuture from it");
         try {
             return acquire.run();
         } catch (BusyException busy) {

@@ -6,10 +6,10 @@ import java.lang.annotation.Annotation;
 import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.function.UnaryOperator;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.MergedAnnotation;
 import org.springframework.expression.EvaluationException;
@@ -22,7 +22,7 @@ record LockedMethod(String title, LockForm form, Optional<Duration> waitFor, Opt
     enum Busy { THROW, SKIP, SKIP_WITH_EMPTY_OPTIONAL }
 
     /** Throws {@link IllegalStateException} if the method would run unlocked, or under another name than was meant. */
-    static LockedMethod of(Method method, Class<?> beanClass, UnaryOperator<String> placeholders) {
+    static LockedMethod of(Method method, Class<?> beanClass, UnaryOperator<String> placeholders, boolean isStrict) {
         String title = Declarations.title(Locked.class, method);
         MergedAnnotation<Locked> found = Declarations.annotations(method).get(Locked.class);
         Locked locked = found.synthesize();
@@ -33,7 +33,7 @@ record LockedMethod(String title, LockForm form, Optional<Duration> waitFor, Opt
             ResolvableType value = returns == Returns.VALUE ? declared : declared.getGeneric(0);
             DeferredWork.refuse(value);
             Optional<Duration> waitFor = Declarations.duration("waitFor", placeholders.apply(locked.waitFor()));
-            LockForm form = LockForm.of(locked, Declarations.source(found, method), placeholders);
+            LockForm form = LockForm.of(locked, Declarations.source(found, method), placeholders, isStrict);
             if (locked.db() && form.access() != Access.EXCLUSIVE) {
                 throw new IllegalArgumentException("db needs a lock with one holder. Remove read and permits, or db.");
             }
@@ -51,10 +51,10 @@ record LockedMethod(String title, LockForm form, Optional<Duration> waitFor, Opt
     }
 
     /** Warns of a scheduled method that has only a lock. */
-    static void warnIfScheduled(Method method) {
+    static void warnIfScheduled(Method method, boolean isStrict) {
         if (!Declarations.schedules(method).isEmpty() && !Declarations.annotations(method).isPresent(LockedJob.class)) {
-            LogFactory.getLog(Locked.class).warn(Declarations.title(Locked.class, method) + " is @Scheduled, so every"
-                    + " node runs it in turn. To run it on one node, replace @Locked with @LockedJob(\"name\").");
+            Reports.ofDeclaration(Locked.class, "scheduled-lock", isStrict,
+                    Map.of("function", Declarations.title(Locked.class, method)));
         }
     }
 

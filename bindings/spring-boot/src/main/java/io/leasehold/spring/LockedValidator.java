@@ -7,7 +7,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.aop.framework.Advised;
 import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.beans.factory.SmartInitializingSingleton;
@@ -15,6 +14,7 @@ import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.annotation.AnnotationUtils;
+import org.springframework.core.env.Environment;
 import org.springframework.scheduling.annotation.ScheduledAnnotationBeanPostProcessor;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
@@ -27,6 +27,7 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
             new Kind(Idempotent.class, IdempotentAdvisor.class));
 
     private final ConfigurableListableBeanFactory beans;
+    private final boolean isStrict;
     private final Map<Class<?>, List<Kind>> checked = new ConcurrentHashMap<>();
     /** Bean names with their kinds. A prototype is created many times, and gets its warnings once. */
     private final Set<List<Object>> seen = ConcurrentHashMap.newKeySet();
@@ -34,8 +35,9 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
     private record Kind(Class<? extends Annotation> annotation, Class<? extends MethodAdvisor<?>> advisor) {
     }
 
-    LockedValidator(ConfigurableListableBeanFactory beans) {
+    LockedValidator(ConfigurableListableBeanFactory beans, Environment environment) {
         this.beans = beans;
+        isStrict = Reports.isStrict(environment);
     }
 
     @Override
@@ -84,20 +86,20 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
         for (Method method : methods) {
             beans.getBean(kind.advisor()).describe(method, type);
             if (kind.annotation() == Locked.class) {
-                LockedMethod.warnIfScheduled(method);
+                LockedMethod.warnIfScheduled(method, isStrict);
             } else if (kind.annotation() == LockedJob.class) {
                 checkScheduling(Declarations.title(LockedJob.class, method));
             }
         }
-        SelfCalls.warn(type, kind.annotation(), methods);
+        SelfCalls.warn(type, kind.annotation(), methods, isStrict);
         return !methods.isEmpty();
     }
 
     private void warnOfContainerCalls(Class<?> type, String name, Kind kind) {
         BeanDefinition definition = beans.containsBeanDefinition(name) ? beans.getMergedBeanDefinition(name) : null;
         for (Method method : methodsOf(type, kind)) {
-            ContainerCalls.warning(kind.annotation(), method, type, definition)
-                    .ifPresent(LogFactory.getLog(Locked.class)::warn);
+            ContainerCalls.find(kind.annotation(), method, type, definition)
+                    .ifPresent(details -> Reports.ofDeclaration(Locked.class, "work-without-lock", isStrict, details));
         }
     }
 
@@ -110,12 +112,13 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
                 .and(method -> Declarations.annotations(method).isPresent(kind.annotation()))));
     }
 
-    /** Tests often leave scheduling off on purpose, so that is only a warning. */
+    /** Tests often leave scheduling off on purpose, so that is only a warning, also under {@code strict}. */
     private void checkScheduling(String title) {
         String[] processors = beans.getBeanNamesForType(ScheduledAnnotationBeanPostProcessor.class, true, false);
         if (processors.length == 0) {
-            LogFactory.getLog(LockedJob.class).warn(title + " never fires, because scheduling is not enabled."
-                    + " Put @EnableScheduling on a configuration class.");
+            Reports.ofDeclaration(LockedJob.class, "schedule-cannot-fire", false, Map.of("name", title,
+                    "cause", "because scheduling is not enabled",
+                    "advice", "put @EnableScheduling on a configuration class"));
         }
         for (String name : processors) {
             if (!beans.isTypeMatch(name, JobSchedulingProcessor.class)) {

@@ -4,6 +4,7 @@ import io.leasehold.Leasehold;
 import java.lang.annotation.Annotation;
 import java.lang.reflect.Method;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
@@ -51,6 +52,8 @@ abstract class MethodAdvisor<M> implements PointcutAdvisor, Ordered {
 
     abstract Object invoke(M method, MethodInvocation invocation) throws Throwable;
 
+    abstract Optional<DatabaseUse> databaseUse(M method);
+
     @Override
     public Pointcut getPointcut() {
         return pointcut;
@@ -67,6 +70,15 @@ abstract class MethodAdvisor<M> implements PointcutAdvisor, Ordered {
 
     LeaseholdProperties properties() {
         return properties.get();
+    }
+
+    boolean isStrict() {
+        return Reports.isStrict(environment);
+    }
+
+    /** Returns whether any method with this annotation has {@code db}. */
+    boolean hasDatabaseUse() {
+        return methods.values().stream().anyMatch(method -> databaseUse(method).isPresent());
     }
 
     M describe(Method method, Class<?> beanClass) {

@@ -2,6 +2,8 @@ package io.leasehold.spring;
 
 import io.leasehold.JobRun;
 import io.leasehold.Lease;
+import io.leasehold.Mistakes;
+import io.leasehold.Mistakes.Moment;
 import io.leasehold.SpringJobs;
 import java.util.ArrayList;
 import java.util.List;
@@ -14,13 +16,22 @@ import org.springframework.aop.ProxyMethodInvocation;
  */
 final class MethodCall {
     private static final String ATTRIBUTE = MethodCall.class.getName();
+    /** Set while a method has taken a lock, which also covers the entities of the calls that it makes. */
+    private static final ThreadLocal<Boolean> IS_UNDER_LOCK = new ThreadLocal<>();
 
     private final List<Lease> leases = new ArrayList<>();
     private final List<DatabaseRun> databaseRuns = new ArrayList<>();
     private JobRun job;
-    private String lockingMethod;
+    /** The innermost annotation that has taken a new lease. It is {@code null} if none has. */
+    private NewLease newLease;
+    /** The lease of a job or a key without {@code db}, or {@code null}. */
+    private Lease unrecorded;
+    private volatile DatabaseAttempt attempt;
     private String undoneReason;
     private volatile List<Holding> holdings = List.of();
+
+    private record NewLease(String title, Lease lease, boolean isLock) {
+    }
 
     private MethodCall() {
     }
@@ -59,9 +70,29 @@ final class MethodCall {
         return holdings;
     }
 
-    /** Notes that the call has taken a lease which its caller did not hold, so that older data is suspect. */
-    void noteNewLease(String title) {
-        lockingMethod = title;
+    /** Notes that the call has taken a lock which its caller did not hold, so that older data is suspect. */
+    void noteNewLock(String title, Lease lease) {
+        newLease = new NewLease(title, lease, true);
+    }
+
+    /** Notes that the call has taken the lease of a key, which protects no rows. */
+    void noteNewKey(String title, Lease lease) {
+        if (newLease == null) {
+            newLease = new NewLease(title, lease, false);
+        }
+    }
+
+    /** Notes a job or a key that is marked as done when the call returns, whatever becomes of its transaction. */
+    void noteUnrecorded(Lease lease) {
+        unrecorded = lease;
+    }
+
+    /** Call it before a method runs in its caller's transaction. Without {@code strict}, the job's end warns. */
+    void refuseIfDoneBeforeCommit() {
+        if (unrecorded != null && Mistakes.isStrict(unrecorded) && Transactions.isOpen()) {
+            Mistakes.beforePlainWork(() ->
+                    TransactionWarnings.reportDoneBeforeCommit(unrecorded, Moment.BEFORE, TransactionWarnings.place()));
+        }
     }
 
     /** Sets why a call that returns has had no effect, or {@code null} if it has. */
@@ -83,16 +114,54 @@ final class MethodCall {
         return all;
     }
 
-    /** Runs one try of the method's own code, inside its transaction. */
-    Object proceed(Body body) throws Throwable {
-        if (lockingMethod != null) {
-            LoadedEntities.warn(lockingMethod);
+    /** Runs one try of the method and of the advice that is inside its transaction. */
+    Object proceed(MethodInvocation invocation) throws Throwable {
+        if (databaseRuns.isEmpty()) {
+            return withLoadedObjects(invocation::proceed);
         }
-        return proceedFrom(0, body);
+        DatabaseAttempt current = new DatabaseAttempt(databaseRuns, invocation);
+        AdviceChain chain = AdviceChain.of(invocation);
+        if (!chain.hasInnerAdvice()) {
+            return current.runDirectly(() -> withLoadedObjects(invocation::proceed), !chain.hasAdviceInTransaction());
+        }
+        attempt = current;
+        try {
+            return current.runThroughAdvice(invocation::proceed);
+        } finally {
+            attempt = null;
+        }
     }
 
-    private Object proceedFrom(int index, Body body) throws Throwable {
-        return index == databaseRuns.size()
-                ? body.proceed() : databaseRuns.get(index).transact(() -> proceedFrom(index + 1, body));
+    /** Runs the method's own code, inside all advice. */
+    Object proceedInnermost(Body method) throws Throwable {
+        DatabaseAttempt current = attempt;
+        return current == null ? method.proceed() : current.enterFromAdvice(() -> withLoadedObjects(method));
+    }
+
+    private Object withLoadedObjects(Body method) throws Throwable {
+        Boolean wasUnderLock = IS_UNDER_LOCK.get();
+        if (newLease == null || wasUnderLock != null && !newLease.isLock()) {
+            return method.proceed();
+        }
+        if (newLease.isLock()) {
+            IS_UNDER_LOCK.set(true);
+        }
+        try (LoadedObjects loaded = loadedObjects()) {
+            Object value = method.proceed();
+            loaded.check();
+            return value;
+        } finally {
+            IS_UNDER_LOCK.set(wasUnderLock);
+        }
+    }
+
+    private LoadedObjects loadedObjects() {
+        if (!newLease.isLock()) {
+            return LoadedObjects.watchRowLocks(newLease.title());
+        }
+        if (databaseRuns.isEmpty()) {
+            return LoadedObjects.watch(newLease.title(), Mistakes.isStrict(newLease.lease()));
+        }
+        return LoadedObjects.refresh(newLease.title(), newLease.lease());
     }
 }

@@ -6,10 +6,6 @@ import java.lang.reflect.Method;
 import java.lang.reflect.UndeclaredThrowableException;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.aop.Advisor;
-import org.springframework.aop.PointcutAdvisor;
-import org.springframework.aop.ProxyMethodInvocation;
-import org.springframework.aop.framework.Advised;
-import org.springframework.aop.support.AopUtils;
 import org.springframework.transaction.interceptor.TransactionInterceptor;
 
 /**
@@ -31,13 +27,13 @@ final class MethodRoute implements SpringWork.Route {
         this.invocation = invocation;
         this.advice = advice;
         // The entity manager of open-in-view would keep the connection of a read while the call waits.
-        boolean usesCallersConnection = Transactions.isActive() ? !db.isAlwaysNew() : LoadedEntities.hasManager();
+        boolean usesCallersConnection = Transactions.isActive() ? !db.isAlwaysNew() : LoadedObjects.hasEntityManager();
         isJoined = advice == null || usesCallersConnection;
     }
 
     /** Returns the route through the advice that runs inside {@code own}. */
     static MethodRoute inside(Advisor own, String title, DatabaseUse db, MethodInvocation invocation) {
-        return new MethodRoute(title, db, transactionAdvice(own, invocation), invocation);
+        return new MethodRoute(title, db, AdviceChain.of(invocation).transactionAdviceAlone(own), invocation);
     }
 
     @Override
@@ -66,44 +62,6 @@ final class MethodRoute implements SpringWork.Route {
         } catch (Throwable failure) {
             throw new UndeclaredThrowableException(failure);
         }
-    }
-
-    private static TransactionInterceptor transactionAdvice(Advisor own, MethodInvocation invocation) {
-        if (!(((ProxyMethodInvocation) invocation).getProxy() instanceof Advised proxy) || invocation.getThis() == null
-                || AopUtils.isAopProxy(invocation.getThis())) {
-            return null;
-        }
-        Advisor[] advisors = proxy.getAdvisors();
-        TransactionInterceptor found = null;
-        for (int index = proxy.indexOf(own) + 1; index < advisors.length; index++) {
-            Advisor advisor = advisors[index];
-            if (advisor.getAdvice() instanceof TransactionInterceptor interceptor) {
-                if (applies(advisor, invocation)) {
-                    found = interceptor;
-                }
-            } else if (isOfApplication(advisor) && applies(advisor, invocation)) {
-                return null;
-            }
-        }
-        return found;
-    }
-
-    private static boolean isOfApplication(Advisor advisor) {
-        Class<?> type = advisor.getAdvice().getClass();
-        if (type.getProtectionDomain() == MethodRoute.class.getProtectionDomain()) {
-            return false;
-        }
-        String name = type.getName();
-        // The advice of spring-aop calls the application's aspects.
-        return !name.startsWith("org.springframework.") || name.startsWith("org.springframework.aop.");
-    }
-
-    private static boolean applies(Advisor advisor, MethodInvocation invocation) {
-        if (!(advisor instanceof PointcutAdvisor selective)) {
-            return true;
-        }
-        return selective.getPointcut().getMethodMatcher()
-                .matches(invocation.getMethod(), invocation.getThis().getClass());
     }
 
     /** A call of the method that runs other code instead. */

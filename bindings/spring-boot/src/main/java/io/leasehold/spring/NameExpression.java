@@ -1,6 +1,7 @@
 package io.leasehold.spring;
 
 import io.leasehold.Mistakes;
+import io.leasehold.Mistakes.Moment;
 import java.lang.reflect.Method;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -42,15 +43,17 @@ final class NameExpression {
 
     private final SpelExpression expression;
     private final Method method;
+    private final boolean isStrict;
     /** The position of the argument for each variable that the expression uses. */
     private final Map<String, Integer> used = new HashMap<>();
 
     /** Throws {@link IllegalArgumentException} for an expression that no call could evaluate as it was meant. */
-    NameExpression(String text, Method method) {
-        this(text, method, false);
+    NameExpression(String text, Method method, boolean isStrict) {
+        this(text, method, isStrict, false);
     }
 
-    private NameExpression(String text, Method method, boolean hasElement) {
+    private NameExpression(String text, Method method, boolean isStrict, boolean hasElement) {
+        this.isStrict = isStrict;
         this.method = method;
         try {
             expression = PARSER.parseRaw(text);
@@ -79,8 +82,8 @@ final class NameExpression {
     }
 
     /** Returns an expression that also has the variable {@code #each}, for {@link #evaluateEach}. */
-    static NameExpression forEach(String text, Method method) {
-        return new NameExpression(text, method, true);
+    static NameExpression forEach(String text, Method method, boolean isStrict) {
+        return new NameExpression(text, method, isStrict, true);
     }
 
     String evaluate(Object[] arguments) {
@@ -180,8 +183,10 @@ final class NameExpression {
 
     private void warnOfSum(SpelNode sum) {
         String function = ClassUtils.getQualifiedMethodName(method);
-        Mistakes.warning("joined-arguments", function, Map.of("function", function, "sum", sum.toStringAST(),
-                "example", "\"#user + ':' + #order\"")).ifPresent(LogFactory.getLog(Locked.class)::warn);
+        Map<String, String> details =
+                Map.of("function", function, "sum", sum.toStringAST(), "example", "\"#user + ':' + #order\"");
+        Mistakes.report("joined-arguments", Moment.BEFORE, isStrict, function, details)
+                .ifPresent(LogFactory.getLog(Locked.class)::warn);
     }
 
     private static boolean isTemplate(String text, String variable) {

@@ -2,7 +2,7 @@ package io.leasehold.spring;
 
 import java.lang.reflect.Field;
 import java.lang.reflect.Method;
-import org.springframework.util.ClassUtils;
+import org.springframework.util.Assert;
 import org.springframework.util.ReflectionUtils;
 
 /** An object of a library that the starter is not compiled with. It has no text, because it may have secrets. */
@@ -13,9 +13,10 @@ final class Reflected {
         this.target = target;
     }
 
-    /** Calls a public method without arguments. */
+    /** Calls a method without arguments. */
     Object call(String name) {
-        Method method = ClassUtils.getMethod(target.getClass(), name);
+        Method method = ReflectionUtils.findMethod(target.getClass(), name);
+        Assert.state(method != null, () -> target.getClass().getName() + " has no method " + name);
         ReflectionUtils.makeAccessible(method);
         return ReflectionUtils.invokeMethod(method, target);
     }
@@ -28,5 +29,12 @@ final class Reflected {
         }
         ReflectionUtils.makeAccessible(field);
         return ReflectionUtils.getField(field, target);
+    }
+
+    /** Sets a field that {@link #field} has found. */
+    void setField(String name, Object value) {
+        Field field = ReflectionUtils.findField(target.getClass(), name);
+        ReflectionUtils.makeAccessible(field);
+        ReflectionUtils.setField(field, target, value);
     }
 }

@@ -31,18 +31,22 @@ final class SelfCalls extends ClassVisitor {
     private final Class<?> type;
     private final String annotationName;
     private final String internalName;
+    private final boolean isStrict;
     /** The expression of each locked method, by its name and descriptor. */
     private final Map<String, String> locked;
 
-    private SelfCalls(Class<?> type, Class<? extends Annotation> annotation, Map<String, String> locked) {
+    private SelfCalls(
+            Class<?> type, Class<? extends Annotation> annotation, Map<String, String> locked, boolean isStrict) {
         super(SpringAsmInfo.ASM_VERSION);
         this.type = type;
         this.locked = locked;
+        this.isStrict = isStrict;
         annotationName = annotation.getSimpleName();
         internalName = Type.getInternalName(type);
     }
 
-    static void warn(Class<?> beanClass, Class<? extends Annotation> annotation, List<Method> lockedMethods) {
+    static void warn(
+            Class<?> beanClass, Class<? extends Annotation> annotation, List<Method> lockedMethods, boolean isStrict) {
         if (lockedMethods.isEmpty()) {
             return;
         }
@@ -59,7 +63,8 @@ final class SelfCalls extends ClassVisitor {
         addWithSupertypes(beanClass, types);
         for (Class<?> type : types) {
             try (InputStream file = type.getResourceAsStream(ClassUtils.getClassFileName(type))) {
-                new ClassReader(file).accept(new SelfCalls(type, annotation, locked), ClassReader.SKIP_DEBUG);
+                SelfCalls visitor = new SelfCalls(type, annotation, locked, isStrict);
+                new ClassReader(file).accept(visitor, ClassReader.SKIP_DEBUG);
             } catch (IOException | IllegalArgumentException unreadable) {
                 LOG.debug("cannot look for calls through `this` in " + type.getName(), unreadable);
             }
@@ -122,9 +127,10 @@ final class SelfCalls extends ClassVisitor {
         @Override
         public void visitEnd() {
             if (!hasOtherInstance) {
-                called.forEach(method -> LOG.warn(type.getName() + "." + name + " calls the @" + annotationName
-                        + " method " + method + " through `this`, which takes no lock."
-                        + " Move that method to another bean."));
+                called.forEach(method -> Reports.ofDeclaration(Locked.class, "work-without-lock", isStrict, Map.of(
+                        "function", "the @" + annotationName + " method " + method,
+                        "cause", type.getName() + "." + name + " calls it through `this`",
+                        "advice", "move that method to another bean")));
             }
         }
 

@@ -15,6 +15,7 @@ import org.springframework.context.annotation.ConfigurationCondition;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.ImportBeanDefinitionRegistrar;
 import org.springframework.context.annotation.Lazy;
+import org.springframework.core.env.Environment;
 import org.springframework.core.type.AnnotatedTypeMetadata;
 import org.springframework.core.type.AnnotationMetadata;
 
@@ -26,9 +27,9 @@ final class SliceConfiguration {
     @Bean
     @Lazy
     @ConditionalOnMissingBean
-    Leasehold leaseholdInMemory() {
+    Leasehold leaseholdInMemory(Environment environment) {
         LogFactory.getLog(SliceConfiguration.class).info("This test has no auto-configuration, so locks are in memory");
-        return Leasehold.connect("memory:");
+        return Leasehold.builder().url("memory:").strict(Reports.isStrict(environment)).connect();
     }
 
     /** An application that excludes the starter takes no locks, and its full tests must show that. */

@@ -1,11 +1,14 @@
 package io.leasehold.spring;
 
+import java.util.List;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionManager;
 import org.springframework.transaction.interceptor.DefaultTransactionAttribute;
+import org.springframework.transaction.interceptor.RollbackRuleAttribute;
+import org.springframework.transaction.interceptor.RuleBasedTransactionAttribute;
 import org.springframework.transaction.interceptor.TransactionAttribute;
 import org.springframework.transaction.interceptor.TransactionInterceptor;
 
@@ -61,7 +64,8 @@ final class TemplateProxy {
     }
 
     private static TransactionAttribute attributeOf(TransactionDefinition definition) {
-        DefaultTransactionAttribute attribute = new DefaultTransactionAttribute(definition.getPropagationBehavior());
+        DefaultTransactionAttribute attribute = new RuleBasedTransactionAttribute(
+                definition.getPropagationBehavior(), List.of(new RollbackRuleAttribute(Throwable.class)));
         attribute.setIsolationLevel(definition.getIsolationLevel());
         attribute.setTimeout(definition.getTimeout());
         attribute.setName(definition.getName() == null ? LeaseholdTemplate.class.getName() : definition.getName());

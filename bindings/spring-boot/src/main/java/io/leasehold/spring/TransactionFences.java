@@ -2,9 +2,11 @@ package io.leasehold.spring;
 
 import io.leasehold.FenceObserver;
 import io.leasehold.Lease;
+import io.leasehold.Mistakes;
 import io.leasehold.SpringWork;
 import java.sql.Connection;
 import java.util.Optional;
+import java.util.concurrent.atomic.AtomicReference;
 import javax.sql.DataSource;
 import org.springframework.util.ClassUtils;
 
@@ -12,6 +14,7 @@ import org.springframework.util.ClassUtils;
 public final class TransactionFences implements FenceObserver {
     private static final boolean HAS_JDBC = ClassUtils.isPresent(
             "org.springframework.jdbc.datasource.ConnectionHolder", TransactionFences.class.getClassLoader());
+    private static final ThreadLocal<Runnable> END_WATCH = new ThreadLocal<>();
 
     /** Creates the observer. {@link java.util.ServiceLoader} calls this. */
     public TransactionFences() {
@@ -22,13 +25,36 @@ public final class TransactionFences implements FenceObserver {
         if (!Transactions.isOpen()) {
             return Optional.empty();
         }
-        if (LoadedEntities.areBound()) {
-            LoadedEntities.warn("The fence at " + TransactionWarnings.place());
+        if (LoadedObjects.arePossible()) {
+            watchLoadedObjects(lease.filter(Mistakes::isStrict).isPresent());
         }
         lease.ifPresent(held -> {
             Transactions.checkBeforeCommit(held, true);
             Transactions.aroundCommit(() -> { }, () -> SpringWork.noteCommit(held));
         });
         return HAS_JDBC ? BoundConnection.sourceOf(connection) : Optional.empty();
+    }
+
+    /** Each fence takes over from the one before, so that a batch keeps only one copy of its entities. */
+    private static void watchLoadedObjects(boolean isStrict) {
+        Runnable earlier = END_WATCH.get();
+        if (earlier != null) {
+            earlier.run();
+        }
+        AtomicReference<LoadedObjects> watched =
+                new AtomicReference<>(LoadedObjects.watch("the fence at " + TransactionWarnings.place(), isStrict));
+        Runnable end = () -> {
+            try (LoadedObjects loaded = watched.getAndSet(null)) {
+                if (loaded != null) {
+                    loaded.check();
+                }
+            }
+        };
+        END_WATCH.set(end);
+        Transactions.aroundCommit(end, () -> { });
+        Transactions.afterCompletion(isCommitted -> {
+            END_WATCH.remove();
+            Optional.ofNullable(watched.getAndSet(null)).ifPresent(LoadedObjects::close);
+        });
     }
 }

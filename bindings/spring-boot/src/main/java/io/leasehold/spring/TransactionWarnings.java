@@ -1,6 +1,9 @@
 package io.leasehold.spring;
 
+import io.leasehold.ConfigException;
 import io.leasehold.Lease;
+import io.leasehold.Mistakes;
+import io.leasehold.Mistakes.Moment;
 import io.leasehold.ReleaseObserver;
 import java.util.Map;
 
@@ -17,14 +20,34 @@ public final class TransactionWarnings implements ReleaseObserver {
         }
         String place = place();
         if (isJob) {
-            Transactions.warnOnce("done-before-commit", place, Map.of("name", lease.name(), "at", place,
-                    "advice", "to commit both together, set db = true in @Idempotent or @LockedJob, or begin the"
-                            + " transaction inside the job: job.run(run -> transactionTemplate.execute(...))"));
-        } else {
-            Transactions.warnOnce("released-before-commit", place, Map.of("name", lease.name(), "at", place,
-                    "transaction", "an open transaction",
-                    "advice", "begin the transaction inside the lock, as @Locked on a @Transactional method does"));
+            reportDoneBeforeCommit(lease, Moment.AFTER, place);
+            return;
         }
+        try {
+            Reports.ofTransaction("released-before-commit", Moment.BEFORE, Mistakes.isStrict(lease), place, Map.of(
+                    "name", lease.name(), "at", place, "transaction", "an open transaction",
+                    "advice", "begin the transaction inside the lock, as @Locked on a @Transactional method does"));
+        } catch (ConfigException refusal) {
+            // The release must go on, so the commit throws.
+            Transactions.aroundCommit(() -> {
+                throw refusal;
+            }, () -> { });
+        }
+    }
+
+    /** {@link CommitCheckAdvisor} checks an annotated method, once it is known which transaction that runs in. */
+    @Override
+    public void beforeStrictJob(Lease lease) {
+        if (Transactions.isOpen() && !CallerTransaction.isUnaffected()) {
+            reportDoneBeforeCommit(lease, Moment.BEFORE, place());
+        }
+    }
+
+    static void reportDoneBeforeCommit(Lease lease, Moment moment, String place) {
+        Reports.ofTransaction("done-before-commit", moment, Mistakes.isStrict(lease), place, Map.of(
+                "name", lease.name(), "at", place,
+                "advice", "to commit both together, set db = true in @Idempotent or @LockedJob, or begin the"
+                        + " transaction inside the job: job.run(run -> transactionTemplate.execute(...))"));
     }
 
     /** Returns the application's line of code that this thread is running. */

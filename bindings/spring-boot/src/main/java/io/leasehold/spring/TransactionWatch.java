@@ -59,7 +59,7 @@ final class TransactionWatch implements BeanPostProcessor {
 
         private static void warnOfSeparateCommit() {
             String place = TransactionWarnings.place();
-            Transactions.warnOnce("separate-commit", place,
+            Reports.inWork("separate-commit", place,
                     Map.of("at", place, "advice", "mark the other as readOnly if it only reads"));
         }
     }

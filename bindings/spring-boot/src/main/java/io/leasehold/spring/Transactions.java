@@ -2,14 +2,11 @@ package io.leasehold.spring;
 
 import io.leasehold.Lease;
 import io.leasehold.LeaseLostException;
-import io.leasehold.Mistakes;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
-import org.apache.commons.logging.Log;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.transaction.NoTransactionException;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.interceptor.TransactionAspectSupport;
@@ -19,7 +16,6 @@ import org.springframework.util.ClassUtils;
 
 /** What the starter does about a lock inside a transaction. It needs spring-tx only if the application has that. */
 final class Transactions {
-    private static final Log LOG = LogFactory.getLog("io.leasehold.spring.transactions");
     private static final boolean IS_PRESENT = ClassUtils.isPresent(
             "org.springframework.transaction.support.TransactionSynchronizationManager",
             Transactions.class.getClassLoader());
@@ -40,12 +36,8 @@ final class Transactions {
                 && !TransactionSynchronizationManager.isCurrentTransactionReadOnly();
     }
 
-    /** Leaves the release to the end of this thread's open transaction. */
-    static void holdUntilEnd(LockUse use, Lease lease, Runnable release) {
-        if (use.db().isEmpty()) {
-            warnOnce("kept-without-db", use.title(), Map.of("function", use.title(),
-                    "advice", "put @Locked on the method that begins the transaction, or set db = true"));
-        }
+    /** Leaves the release to the end of this thread's open transaction. The engine keeps the locks of {@code db}. */
+    static void holdUntilEnd(Lease lease, Runnable release) {
         Hold.register(lease, false, release);
     }
 
@@ -54,7 +46,7 @@ final class Transactions {
         Map<String, Holding> kept = KEPT.get();
         Holding holding = new Holding(lease, use.access());
         Set<String> names = holding.names();
-        holdUntilEnd(use, lease, () -> {
+        holdUntilEnd(lease, () -> {
             names.forEach(kept::remove);
             lease.close();
         });
@@ -92,10 +84,6 @@ final class Transactions {
     /** Returns whether the innermost {@code @Transactional} method is nested, and has asked for its rollback. */
     static boolean rollsBackToSavepoint() {
         return isOpen() && Savepoints.isRollingBack();
-    }
-
-    static void warnOnce(String mistake, String place, Map<String, String> details) {
-        Mistakes.warning(mistake, place, details).ifPresent(LOG::warn);
     }
 
     private static final class Savepoints {

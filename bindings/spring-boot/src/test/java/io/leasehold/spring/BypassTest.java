@@ -128,11 +128,12 @@ class BypassTest extends WithContext {
     @Test
     void aLifecycleCallbackIsReported(CapturedOutput output) {
         assertThat(failureOf(application(Callbacks.class, Factory.class))).isEmpty();
+        String cause = " runs without its lock, because Spring calls it to ";
         for (String method : "migrate seed refresh afterPropertiesSet setBeanName open".split(" ")) {
-            assertThat(output.getAll()).containsOnlyOnce(method + " takes no lock when Spring calls it to set up");
+            assertThat(output.getAll()).containsOnlyOnce(method + cause + "set up");
         }
         for (String method : "flush destroy close".split(" ")) {
-            assertThat(output.getAll()).containsOnlyOnce(method + " takes no lock when Spring calls it to destroy");
+            assertThat(output.getAll()).containsOnlyOnce(method + cause + "destroy");
         }
         assertThat(output).doesNotContain("ordinary");
     }
@@ -140,8 +141,8 @@ class BypassTest extends WithContext {
     @Test
     void aCallByASupertypeIsReported(CapturedOutput output) {
         assertThat(failureOf(application(Importer.class))).isEmpty();
-        assertThat(output).contains("Template.run calls the @Locked method handle",
-                "Task.twice calls the @Idempotent method step", "Importer.throughSuper calls")
+        assertThat(output).contains("the @Locked method handle", "Template.run calls",
+                "the @Idempotent method step", "Task.twice calls", "Importer.throughSuper calls")
                 .doesNotContain("Importer.inherited calls");
     }
 

@@ -157,16 +157,17 @@ class DeclarationTest extends WithContext {
         "isFinal,a final method", "isStatic,a static method"})
     void aMistakeIsExplained(String name, String explanation) {
         Method method = ReflectionUtils.findMethod(Mistakes.class, name, (Class<?>[]) null);
-        assertThatThrownBy(() -> LockedMethod.of(method, Mistakes.class, text -> text))
+        assertThatThrownBy(() -> LockedMethod.of(method, Mistakes.class, text -> text, false))
                 .hasMessageContainingAll("Mistakes." + name, explanation);
     }
 
     @Test
     void aClassWithoutParameterNamesNeedsPositions() throws Exception {
         Method compiledWithoutNames = Math.class.getMethod("abs", long.class);
-        assertThatThrownBy(() -> new NameExpression("'n:' + #a", compiledWithoutNames))
+        assertThatThrownBy(() -> new NameExpression("'n:' + #a", compiledWithoutNames, false))
                 .hasMessageContaining("-parameters");
-        assertThat(new NameExpression("'n:' + #p0", compiledWithoutNames).evaluate(new Object[] {7})).isEqualTo("n:7");
+        assertThat(new NameExpression("'n:' + #p0", compiledWithoutNames, false).evaluate(new Object[] {7}))
+                .isEqualTo("n:7");
     }
 
     @Test
@@ -185,7 +186,7 @@ class DeclarationTest extends WithContext {
     @Test
     void aCallThroughThisIsReported(CapturedOutput output) {
         assertThat(failureOf(application(Caller.class))).isEmpty();
-        assertThat(output).contains("Caller.direct calls the @Locked method ship", "Caller.byReference calls")
+        assertThat(output).contains("the @Locked method ship runs", "Caller.direct calls", "Caller.byReference calls")
                 .doesNotContain("underTheSameLock", "throughTheProxy");
     }
 }

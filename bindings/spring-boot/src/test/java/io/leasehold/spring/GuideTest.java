@@ -18,8 +18,11 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import java.util.function.Supplier;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -43,6 +46,7 @@ class GuideTest extends WithLedger {
             import jakarta.persistence.*;
             import java.time.Duration;
             import java.util.*;
+            import java.util.function.*;
             import org.junit.jupiter.api.Test;
             import org.springframework.beans.factory.annotation.Autowired;
             import org.springframework.boot.test.context.SpringBootTest;
@@ -53,6 +57,7 @@ class GuideTest extends WithLedger {
             import org.springframework.transaction.annotation.Transactional;
             import reactor.core.publisher.*;
             """;
+    private static final String STRICT = "leasehold.strict=true";
     private static final String GUIDE = "docs/guide/java-spring.md";
 
     static List<String> blocks(String page, String language) throws Exception {
@@ -84,7 +89,7 @@ class GuideTest extends WithLedger {
             arguments.add(Files.writeString(directory.resolve(name + ".java"), HEADER + sample).toString());
         }
         assertThat(names).as("the samples that are run below").containsExactlyInAnyOrder("Orders", "FencedOrders",
-                "Prices", "Thumbnails", "Cleanup", "Payments", "Wallets", "WalletsTest", "Refunds");
+                "Prices", "Thumbnails", "Cleanup", "Payments", "Wallets", "WalletsTest", "Refunds", "Retries");
         assertThat(ToolProvider.getSystemJavaCompiler().run(null, null, null, arguments.toArray(String[]::new)))
                 .isZero();
 
@@ -99,7 +104,7 @@ class GuideTest extends WithLedger {
                 loader.loadClass("shop.FencedOrders"), LockedJobTest.Scheduling.class};
             StoreTest.withDataSource(store).withClassLoader(loader).withUserConfiguration(beans)
                     .withPropertyValues(blocks(GUIDE, "properties").get(0).split("\n"))
-                    .withPropertyValues("spring.datasource.hikari.schema=" + schema)
+                    .withPropertyValues("spring.datasource.hikari.schema=" + schema, STRICT)
                     .withConfiguration(boot("jdbc.autoconfigure.JdbcTemplateAutoConfiguration",
                             "autoconfigure.jdbc.JdbcTemplateAutoConfiguration"))
                     .withConfiguration(boot("jdbc.autoconfigure.DataSourceTransactionManagerAutoConfiguration",
@@ -127,14 +132,32 @@ class GuideTest extends WithLedger {
             assertThat(output).contains("The job cleanup fires next at").doesNotContain("WARN");
             checkDeposits(loader);
             checkThumbnails(loader);
+            checkRetries(BeanUtils.instantiateClass(loader.loadClass("shop.Retries")));
         }
+    }
+
+    /** Another caller takes the lock after the first attempt has read. */
+    private void checkRetries(Object retries) throws Exception {
+        run("mysql", application(Jdbc.class, AttributesTest.Bank.class).withPropertyValues(STRICT), () -> {
+            AttributesTest.Bank bank = context.getBean(AttributesTest.Bank.class);
+            AtomicInteger attempts = new AtomicInteger();
+            Supplier<Integer> late = () -> transaction.execute(status -> {
+                new JdbcTemplate(pool).queryForList("SELECT * FROM effects");
+                if (attempts.incrementAndGet() == 1) {
+                    CompletableFuture.runAsync(() -> bank.locked("a", () -> { })).join();
+                }
+                bank.locked("a", () -> { });
+                return attempts.get();
+            });
+            assertThat(ReflectionTestUtils.<Integer>invokeMethod(retries, "onOldSnapshot", late)).isEqualTo(2);
+        });
     }
 
     private void checkThumbnails(ClassLoader loader) throws Exception {
         Class<?> thumbnails = loader.loadClass("shop.Thumbnails");
         Function<ApplicationContext, String> resize =
                 started -> ReflectionTestUtils.invokeMethod(started.getBean(thumbnails), "resize", 7L);
-        application(thumbnails).withClassLoader(loader)
+        application(thumbnails).withPropertyValues(STRICT).withClassLoader(loader)
                 .run(started -> assertThat(resize.apply(started)).startsWith("resized with token "));
         URI stopped = URI.create("postgres://shop:secret@127.0.0.1:" + Ports.reserve() + "/shop");
         StoreTest.withDataSource(stopped).withPropertyValues("leasehold.timeout=100ms").withClassLoader(loader)
@@ -146,7 +169,7 @@ class GuideTest extends WithLedger {
         Class<?> wallets = loader.loadClass("shop.Wallets");
         Class<?> refunds = loader.loadClass("shop.Refunds");
         PersistenceManagedTypes entities = PersistenceManagedTypes.of("shop.Wallets$Wallet");
-        run("postgres", application(Jpa.class, wallets, refunds).withClassLoader(loader)
+        run("postgres", application(Jpa.class, wallets, refunds).withPropertyValues(STRICT).withClassLoader(loader)
                 .withBean(JdbcTemplate.class, () -> new JdbcTemplate(pool))
                 .withBean(PersistenceManagedTypes.class, () -> entities), () -> {
                     migrate();

@@ -190,7 +190,7 @@ class IdempotentTest extends WithContext {
     @CsvSource({"future,cannot be stored", "mono,cannot be stored", "template,constant", "unknown,no parameter total"})
     void aMistakeIsExplained(String name, String explanation) {
         Method method = ReflectionUtils.findMethod(Mistakes.class, name, (Class<?>[]) null);
-        assertThatThrownBy(() -> IdempotentMethod.of(method, Mistakes.class, text -> text))
+        assertThatThrownBy(() -> IdempotentMethod.of(method, Mistakes.class, text -> text, false))
                 .hasMessageContainingAll("Mistakes." + name, explanation);
     }
 

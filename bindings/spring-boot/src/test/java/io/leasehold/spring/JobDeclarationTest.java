@@ -125,7 +125,7 @@ class JobDeclarationTest extends WithContext {
     @Test
     void missingSchedulingAndACallThroughThisAreReported(CapturedOutput output) {
         assertThat(failureOf(application(SameName.class))).isEmpty();
-        assertThat(output).contains("@EnableScheduling", "SameName.now calls the @LockedJob method run")
+        assertThat(output).contains("@EnableScheduling", "the @LockedJob method run", "SameName.now calls")
                 .doesNotContain("fires next");
     }
 

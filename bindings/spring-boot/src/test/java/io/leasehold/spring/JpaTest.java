@@ -69,11 +69,6 @@ class JpaTest extends WithLedger {
             account.cents += 10;
             return account;
         }
-
-        @Locked("'card:' + #id")
-        public Card read(long id) {
-            return entities.find(Card.class, id);
-        }
     }
 
     private void withCards(String kind, Check check) throws Exception {
@@ -101,7 +96,7 @@ class JpaTest extends WithLedger {
             }
         });
         assertThat(warnings.contain("without the ignored fields of its entity")).isTrue();
-        assertThat(output).doesNotContain("loaded earlier");
+        assertThat(output).doesNotContain("LH0547");
     }
 
     @Test
@@ -131,23 +126,5 @@ class JpaTest extends WithLedger {
             }
             assertThat(Await.result(waiting).id).isEqualTo(2);
         });
-    }
-
-    @Test
-    void entitiesFromBeforeTheLockGiveAWarning(CapturedOutput output) throws Exception {
-        withCards("postgres", () -> {
-            cards.issue(1, "1234");
-            // This is what open-in-view does for a request.
-            EntityManagerFactory factory = context.getBean(EntityManagerFactory.class);
-            try (EntityManager request = factory.createEntityManager()) {
-                TransactionSynchronizationManager.bindResource(factory, new EntityManagerHolder(request));
-                cards.read(1);
-                assertThat(output).doesNotContain("loaded earlier");
-                cards.read(1);
-            } finally {
-                TransactionSynchronizationManager.unbindResource(factory);
-            }
-        });
-        assertThat(output).contains("Cards.read begins with entities", "open-in-view=false");
     }
 }

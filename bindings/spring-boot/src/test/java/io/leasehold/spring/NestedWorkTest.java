@@ -159,11 +159,11 @@ class NestedWorkTest extends WithLedger {
     void aNewTransactionThatWouldWaitForItsCallerIsRefused() throws Exception {
         withBank("postgres", () -> {
             assertThatThrownBy(() -> bank.fenced(() -> bank.fencedAlone(this::book)))
-                    .isInstanceOf(ConfigException.class).hasMessageContainingAll("enclosing", "REQUIRES_NEW");
+                    .isInstanceOf(ConfigException.class).hasMessageContaining("would wait for itself");
             assertThatThrownBy(() -> inTransaction(true, () -> {
                 bank.pay(1, this::book);
                 bank.payAlone(1, this::book);
-            })).isInstanceOf(ConfigException.class).hasMessageContaining("enclosing");
+            })).isInstanceOf(ConfigException.class).hasMessageContaining("would wait for itself");
             assertThat(ledger.effects()).isZero();
         });
     }

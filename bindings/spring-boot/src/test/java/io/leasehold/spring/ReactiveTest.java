@@ -177,8 +177,8 @@ class ReactiveTest extends WithContext {
     @Test
     void aBlockingMethodOnAnEventLoopWarnsOnce(CapturedOutput output) {
         with(work -> onEventLoop(() -> work.blocking() + work.blocking() + work.once()));
-        assertThat(output.getAll()).containsOnlyOnce("Work.blocking blocks the event loop")
-                .contains("Return a Mono", "Work.once blocks the event loop", "boundedElastic");
+        assertThat(output.getAll()).containsOnlyOnce("Work.blocking stops the event loop")
+                .contains("return a Mono", "Work.once stops the event loop", "boundedElastic");
     }
 
     @Test

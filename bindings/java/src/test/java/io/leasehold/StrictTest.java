@@ -1,0 +1,106 @@
+package io.leasehold;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import io.leasehold.support.Child;
+import io.leasehold.support.Ledger;
+import io.leasehold.support.Warnings;
+import io.leasehold.support.WithClients;
+import java.util.List;
+import java.util.Map;
+import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+
+/** With {@code strict}, a mistake stops the work or its commit, and never causes a repeat. */
+class StrictTest extends WithClients {
+    private Leasehold strict;
+
+    /** Prints what a mistaken key does to a client that follows the environment, and to one that does not. */
+    public static void main(String[] args) throws Exception {
+        for (Leasehold.Builder builder : List.of(Leasehold.builder(), Leasehold.builder().strict(false))) {
+            try (Leasehold own = builder.url("memory:").connect()) {
+                System.out.println(own.idempotent("pay:null").run(lease -> "paid"));
+            } catch (ConfigException refusal) {
+                System.out.println("refused " + refusal.code());
+            }
+        }
+    }
+
+    @BeforeEach
+    void connectStrictly() {
+        strict = Leasehold.builder().url(url).strict(true).connect();
+    }
+
+    @AfterEach
+    void disconnectStrictly() {
+        strict.close();
+    }
+
+    private static void assertRefused(String code, ThrowingCallable call) {
+        assertThatThrownBy(call)
+                .isInstanceOfSatisfying(ConfigException.class, error -> assertThat(error.code()).isEqualTo(code));
+    }
+
+    @Test
+    void theVariableAppliesUnlessTheBuilderDecides() throws Exception {
+        List<String> command = Child.jvmCommand(List.of(), StrictTest.class);
+        try (Child child = new Child(directory, Map.of("LEASEHOLD_STRICT", "1"), command)) {
+            assertThat(child.succeed()).containsSubsequence("refused LH0501", "paid");
+        }
+    }
+
+    @Test
+    void aMistakenKeyIsRefusedEveryTime() {
+        for (int call = 0; call < 2; call++) {
+            assertRefused("LH0501", () -> strict.idempotent("pay:null").run(lease -> "paid"));
+        }
+    }
+
+    @Test
+    void aResultThatCannotBeStoredRollsBackOnlyWithDb() throws Exception {
+        Warnings warnings = new Warnings("strict-mail");
+        assertThat(strict.idempotent("strict-mail").run(lease -> "\ud800")).isEqualTo("\ud800");
+        assertThat(warnings.contain("LH0521")).isTrue();
+        assertThatThrownBy(() -> other.idempotent("strict-mail").run(lease -> "again"))
+                .isInstanceOf(ResultUnavailableException.class);
+
+        try (Ledger ledger = new Ledger("sqlite")) {
+            DatabaseCall payment = strict.idempotent("pay:1").in(ledger.source());
+            assertRefused("LH0521", () -> payment.run((lease, connection) -> Ledger.book(connection) + "\ud800"));
+            assertThat(ledger.effects()).isZero();
+            assertThat(payment.run((lease, connection) -> "paid")).isEqualTo("paid");
+        }
+    }
+
+    @Test
+    void aLockThatEndsBeforeTheCommitRollsTheWorkBack() throws Exception {
+        try (Ledger ledger = new Ledger("sqlite")) {
+            DatabaseCall payment = strict.idempotent("pay:1").in(ledger.source());
+            assertRefused("LH0541", () -> payment.run((lease, connection) -> {
+                try (Lease account = strict.lock("account").acquire()) {
+                    return Ledger.book(connection) + account.name();
+                }
+            }));
+            assertRefused("LH0544", () -> payment.run((lease, connection) -> {
+                assertRefused("LH0544", () -> strict.lock("account").runAsync(Lease::name));
+                return Ledger.book(connection);
+            }));
+            assertThat(ledger.effects()).isZero();
+            assertThat(isFree("account")).isTrue();
+        }
+    }
+
+    @Test
+    void aMistakeInsideAJobWithoutDbOnlyWarns() throws Exception {
+        Warnings warnings = new Warnings("strict-job");
+        JobResult<String> result = strict.job("strict-job").run(run -> {
+            run.lease().release();
+            return strict.idempotent("mail:null").run(lease -> "sent");
+        });
+        assertThat(result).isEqualTo(new JobResult.Ran<>("sent"));
+        assertThat(warnings.contain("LH0582")).isTrue();
+    }
+}

@@ -1,0 +1,217 @@
+package io.leasehold.spring;
+
+import io.leasehold.SpringWork;
+import java.lang.reflect.Method;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Savepoint;
+import java.util.ArrayDeque;
+import java.util.Deque;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.atomic.AtomicReference;
+import org.aopalliance.intercept.MethodInvocation;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.aop.support.AopUtils;
+
+/**
+ * One try of a method with {@code db}, in its transaction. Any exception rolls that back, also a checked one.
+ *
+ * <p>The claims and fences come last before the method, because an aspect may choose the tenant. The work ends outside
+ * the aspects, so what they return is the stored result, and only what they throw is a failure.
+ */
+final class DatabaseAttempt {
+    private final List<DatabaseRun> runs;
+    private final String title;
+    private final Method method;
+    private final BoundConnection bound;
+    private final JoinedTransaction transaction;
+    private final RollbackRules rules;
+    private final ChosenSchema schema;
+    /** The work that must be closed or aborted, with the innermost first. */
+    private final Deque<Opened> opened = new ArrayDeque<>();
+    private Phase phase = Phase.BEFORE_CLAIM;
+    private boolean isFresh;
+    private SpringWork.Part repeat;
+    private Object earlierResult;
+    private Throwable refusal;
+
+    private enum Phase { BEFORE_CLAIM, CLAIMED, DONE_EARLIER, REFUSED }
+
+    private record Opened(DatabaseRun run, SpringWork.Part part) {
+    }
+
+    /**
+     * Leaves the aspects of a method that will not run. They must not go on as after a payment, nor retry or replace a
+     * failure, so this is neither a value nor an {@link Exception}.
+     */
+    private static final class NotRun extends Error {
+        private static final long serialVersionUID = 1L;
+
+        NotRun(String title) {
+            super(title + " does not run, because its work is done already or could not begin", null, false, false);
+        }
+    }
+
+    DatabaseAttempt(List<DatabaseRun> runs, MethodInvocation invocation) {
+        this.runs = runs;
+        title = runs.get(0).title();
+        method = AopUtils.getMostSpecificMethod(invocation.getMethod(), invocation.getThis().getClass());
+        bound = Statements.get(title, () -> BoundConnection.current(title));
+        transaction = JoinedTransaction.of(bound);
+        rules = new RollbackRules(title);
+        schema = new ChosenSchema(bound.connection());
+    }
+
+    /** Runs a method without inner aspects. {@code isFirst} says that no advice has run since its transaction began. */
+    Object runDirectly(Body body, boolean isFirst) throws Throwable {
+        isFresh = isFirst && bound.status().isNewTransaction();
+        return run(() -> enter(body), () -> { });
+    }
+
+    /** Runs the aspects of a method. The last one leads to {@link #enterFromAdvice}. */
+    Object runThroughAdvice(Body advice) throws Throwable {
+        Connection connection = bound.connection();
+        boolean hasKey = runs.stream().anyMatch(run -> run.kind() != DatabaseRun.Kind.LOCK);
+        boolean isEmpty = bound.status().isNewTransaction() || LazyRoute.isUnopened(connection);
+        // A release would also remove the later savepoint by which the commit verifies the work.
+        Savepoint start = isEmpty || !hasKey ? null : Statements.get(title, connection::setSavepoint);
+        return run(advice, () -> undoAdvice(start));
+    }
+
+    /** Runs the method's own code. An aspect that retries calls this more than once. */
+    Object enterFromAdvice(Body body) throws Throwable {
+        try {
+            return enter(body);
+        } finally {
+            noteSchema();
+        }
+    }
+
+    private Object run(Body body, Statements.Action onRepeat) throws Throwable {
+        try {
+            Object value = proceed(body);
+            if (phase == Phase.DONE_EARLIER && opened.isEmpty()) {
+                Statements.run(title, onRepeat);
+            }
+            return close(value);
+        } catch (Throwable failure) {
+            while (!opened.isEmpty()) {
+                opened.pop().part().abort(failure);
+            }
+            bound.status().setRollbackOnly();
+            throw failure;
+        }
+    }
+
+    private Object proceed(Body body) throws Throwable {
+        boolean isBesideAnother = Statements.get(title, bound::isBesideAnother);
+        Set<Object> earlierSources = BoundConnection.boundSources();
+        Object value = null;
+        try {
+            value = LockedCall.finished(body.proceed());
+        } catch (Throwable failure) {
+            if (phase == Phase.BEFORE_CLAIM || phase == Phase.CLAIMED) {
+                rules.checkThrown(failure);
+                throw failure;
+            }
+        }
+        // An aspect may have answered without the method.
+        claimOnce();
+        if (phase == Phase.REFUSED) {
+            throw refusal;
+        }
+        if (phase == Phase.DONE_EARLIER) {
+            return earlierResult;
+        }
+        if (isBesideAnother || !earlierSources.containsAll(BoundConnection.boundSources())) {
+            Reports.inWork("other-data-source", title, Map.of("function", title,
+                    "advice", "name the transaction manager of the DataSource that it writes to in @Transactional,"
+                            + " or give it to the LeaseholdTemplate"));
+        }
+        return value;
+    }
+
+    private Object enter(Body body) throws Throwable {
+        Optional<LazyRoute> route = LazyRoute.of(title, bound);
+        claimOnce();
+        if (phase != Phase.CLAIMED) {
+            throw new NotRun(title);
+        }
+        return route.isPresent() ? route.get().watch(body) : body.proceed();
+    }
+
+    private void claimOnce() {
+        if (phase != Phase.BEFORE_CLAIM) {
+            return;
+        }
+        try {
+            phase = claim();
+        } catch (RuntimeException | Error failure) {
+            phase = Phase.REFUSED;
+            refusal = failure;
+        }
+    }
+
+    private Phase claim() {
+        for (DatabaseRun run : runs) {
+            SpringWork.Part part = run.join(transaction, schema);
+            if (run.kind() != DatabaseRun.Kind.LOCK) {
+                BegunTransactions.noteSafeToRepeat(bound.holder());
+            }
+            if (!run.open(part, isFresh)) {
+                repeat = part;
+                earlierResult = part.replay();
+                return Phase.DONE_EARLIER;
+            }
+            opened.push(new Opened(run, part));
+        }
+        rules.checkDeclaration(method);
+        return Phase.CLAIMED;
+    }
+
+    private Object close(Object returned) {
+        if (SpringWork.isFailure(returned)) {
+            while (!opened.isEmpty()) {
+                opened.pop().part().abort(new IllegalStateException(title + " has returned a failure"));
+            }
+            bound.status().setRollbackOnly();
+            return returned;
+        }
+        Object value = returned;
+        while (!opened.isEmpty()) {
+            // The flush sets versions and generated values, which the stored result must have.
+            if (opened.peek().run().kind() == DatabaseRun.Kind.CALL && !bound.status().isRollbackOnly()) {
+                bound.flush();
+            }
+            value = close(opened.pop(), value);
+        }
+        return value;
+    }
+
+    private Object close(Opened work, Object value) {
+        AtomicReference<Object> result = new AtomicReference<>();
+        Statements.run(work.run().title(), () -> schema.within(() -> result.set(work.part().close(value))));
+        return result.get();
+    }
+
+    private void noteSchema() {
+        try {
+            schema.note();
+        } catch (SQLException aborted) {
+            LogFactory.getLog(DatabaseAttempt.class).debug("the transaction of " + title + " has failed", aborted);
+        }
+    }
+
+    /** A repeat must not commit again what an aspect writes before the method. Spring's rollback would fail a job. */
+    private void undoAdvice(Savepoint start) throws SQLException {
+        if (start == null) {
+            bound.connection().rollback();
+        } else {
+            bound.connection().rollback(start);
+            transaction.exempt(repeat);
+        }
+    }
+}

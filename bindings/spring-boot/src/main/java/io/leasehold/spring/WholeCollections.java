@@ -1,0 +1,56 @@
+package io.leasehold.spring;
+
+import jakarta.persistence.EntityManagerFactory;
+import jakarta.persistence.PersistenceException;
+import java.util.Collections;
+import java.util.Set;
+import org.apache.commons.logging.LogFactory;
+import org.hibernate.engine.spi.CollectionEntry;
+import org.hibernate.engine.spi.SessionFactoryImplementor;
+import org.hibernate.event.spi.EventType;
+import org.hibernate.event.spi.InitializeCollectionEvent;
+import org.hibernate.event.spi.InitializeCollectionEventListener;
+import org.springframework.beans.factory.ListableBeanFactory;
+import org.springframework.util.ConcurrentReferenceHashMap;
+import org.springframework.util.ConcurrentReferenceHashMap.ReferenceType;
+
+/**
+ * Notes the collections that Hibernate has loaded by itself, which are safe to reload. Any other may come from a query
+ * like {@code join fetch c.invoices i where i.paid = false}, and Hibernate does not remember that condition.
+ */
+final class WholeCollections implements InitializeCollectionEventListener {
+    private static final Set<CollectionEntry> KNOWN =
+            Collections.newSetFromMap(new ConcurrentReferenceHashMap<>(16, ReferenceType.WEAK));
+
+    private WholeCollections() {
+    }
+
+    static void watch(ListableBeanFactory beans) {
+        for (EntityManagerFactory factory : beans.getBeansOfType(EntityManagerFactory.class, false, false).values()) {
+            try {
+                SessionFactoryImplementor hibernate = factory.unwrap(SessionFactoryImplementor.class);
+                // A test's mock unwraps to null.
+                if (hibernate != null) {
+                    hibernate.getEventEngine().getListenerRegistry().getEventListenerGroup(EventType.INIT_COLLECTION)
+                            .appendListener(new WholeCollections());
+                }
+            } catch (PersistenceException otherProviderOrWatched) {
+                LogFactory.getLog(WholeCollections.class).debug("adding no listener", otherProviderOrWatched);
+            }
+        }
+    }
+
+    static boolean contain(CollectionEntry collection) {
+        return KNOWN.contains(collection);
+    }
+
+    @Override
+    public void onInitializeCollection(InitializeCollectionEvent event) {
+        CollectionEntry entry =
+                event.getSession().getPersistenceContextInternal().getCollectionEntry(event.getCollection());
+        // Hibernate's own filters can be switched on and off between two loads.
+        if (entry != null && !event.getSession().getLoadQueryInfluencers().hasEnabledFilters()) {
+            KNOWN.add(entry);
+        }
+    }
+}

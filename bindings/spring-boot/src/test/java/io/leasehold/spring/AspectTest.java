@@ -1,0 +1,230 @@
+package io.leasehold.spring;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import io.leasehold.ConfigException;
+import io.leasehold.support.Ledger;
+import java.io.IOException;
+import java.sql.Connection;
+import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.concurrent.atomic.AtomicInteger;
+import javax.sql.DataSource;
+import org.aspectj.lang.ProceedingJoinPoint;
+import org.aspectj.lang.annotation.Around;
+import org.aspectj.lang.annotation.Aspect;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.DataSourceUtils;
+import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
+import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
+import org.springframework.transaction.annotation.Transactional;
+
+/** Work with {@code db} inside an aspect without an order, which may choose the tenant. */
+class AspectTest extends WithLedger {
+    private Bank bank;
+    private Advice advice;
+    private String tenant;
+
+    @Transactional(rollbackFor = Exception.class)
+    static class Bank {
+        /** A circular reference gets its proxy early. */
+        @Autowired
+        Bank self;
+
+        @Idempotent(value = "'pay:' + #id", db = true)
+        @Locked(value = "'account'", db = true)
+        public String pay(int id, Callable<String> work) throws Exception {
+            return work.call();
+        }
+    }
+
+    @FunctionalInterface
+    interface Wrapper {
+        Object around(ProceedingJoinPoint call) throws Throwable;
+    }
+
+    @Aspect
+    static class Advice {
+        Wrapper wrapper = ProceedingJoinPoint::proceed;
+
+        @Around("execution(* pay(..))")
+        public Object around(ProceedingJoinPoint call) throws Throwable {
+            return wrapper.around(call);
+        }
+    }
+
+    private void withBank(String kind, Check check) throws Exception {
+        run(kind, application(Jdbc.class, Bank.class, Advice.class).withAllowCircularReferences(true), () -> {
+            bank = context.getBean(Bank.class);
+            advice = context.getBean(Advice.class);
+            check.run();
+        });
+    }
+
+    /** Runs an application whose lazy connections go to the tenant "a", unless {@link #tenant} is "b". */
+    private void withRouting(Ledger first, Ledger second, boolean isStrict, Check check) {
+        AbstractRoutingDataSource router = new AbstractRoutingDataSource() {
+            @Override
+            protected Object determineCurrentLookupKey() {
+                return tenant;
+            }
+        };
+        router.setDefaultTargetDataSource(first.source());
+        router.setTargetDataSources(Map.of("a", first.source(), "b", second.source()));
+        router.afterPropertiesSet();
+        pool = new LazyConnectionDataSourceProxy(router);
+        application(Jdbc.class, Bank.class, Advice.class).withAllowCircularReferences(true)
+                .withPropertyValues("leasehold.strict=" + isStrict).withBean(DataSource.class, () -> pool)
+                .run(started -> {
+                    bank = started.getBean(Bank.class);
+                    advice = started.getBean(Advice.class);
+                    check.run();
+                });
+    }
+
+    private <T> T as(String chosen, Callable<T> work) throws Exception {
+        tenant = chosen;
+        try {
+            return work.call();
+        } finally {
+            tenant = null;
+        }
+    }
+
+    @Test
+    void anAspectChoosesTheDatabase() throws Exception {
+        try (Ledger first = new Ledger("postgres"); Ledger second = new Ledger("postgres")) {
+            withRouting(first, second, true, () -> {
+                String ofFirst = bank.pay(1, this::book);
+                advice.wrapper = call -> {
+                    tenant = "b";
+                    try {
+                        return call.proceed();
+                    } finally {
+                        tenant = null;
+                    }
+                };
+                assertThat(bank.pay(1, this::book)).isNotEqualTo(ofFirst).isEqualTo(bank.pay(1, this::book));
+            });
+            assertThat(first.effects()).isEqualTo(1);
+            assertThat(second.effects()).isEqualTo(1);
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void anAspectChoosesTheSchema(boolean putsItBack) throws Exception {
+        try (Ledger second = new Ledger("postgres"); Connection ofSecond = second.source().getConnection()) {
+            withBank("postgres", () -> {
+                String ofFirst = bank.pay(1, this::book);
+                advice.wrapper = call -> {
+                    Connection connection = DataSourceUtils.getConnection(pool);
+                    String before = connection.getSchema();
+                    connection.setSchema(ofSecond.getSchema());
+                    try {
+                        return call.proceed();
+                    } finally {
+                        if (putsItBack) {
+                            connection.setSchema(before);
+                        }
+                    }
+                };
+                assertThat(bank.pay(1, this::book)).isNotEqualTo(ofFirst).isEqualTo(bank.pay(1, this::book));
+                assertThat(ledger.effects()).isEqualTo(1);
+                assertThat(second.effects()).isEqualTo(1);
+            });
+        }
+    }
+
+    @Test
+    void aDatabaseThatTheMethodChoosesIsReported(CapturedOutput output) throws Exception {
+        try (Ledger first = new Ledger("postgres"); Ledger second = new Ledger("postgres")) {
+            withRouting(first, second, true, () -> {
+                assertThatThrownBy(() -> bank.pay(1, () -> as("b", this::book)))
+                        .isInstanceOf(ConfigException.class).hasMessageContaining("LH0570");
+                assertThat(first.effects() + second.effects()).isZero();
+
+                // These go where they would without db.
+                bank.pay(2, () -> as("a", this::book));
+                bank.pay(3, () -> book() + as("b", this::book));
+                assertThat(first.effects()).isEqualTo(3);
+            });
+            withRouting(first, second, false, () -> bank.pay(4, () -> as("b", this::book)));
+            assertThat(output).contains("LH0570");
+        }
+    }
+
+    @Test
+    void aSchemaThatTheMethodChoosesIsRefused() throws Exception {
+        try (Ledger second = new Ledger("postgres"); Connection ofSecond = second.source().getConnection()) {
+            withBank("postgres", () -> {
+                assertThatThrownBy(() -> bank.pay(1, () -> {
+                    DataSourceUtils.getConnection(pool).setSchema(ofSecond.getSchema());
+                    return book();
+                })).isInstanceOf(ConfigException.class).hasMessageContaining("changed its schema");
+                assertThat(second.effects()).isZero();
+            });
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"postgres", "mysql", "sqlite"})
+    void anAspectTakesEffectOnceForEachKey(String kind) throws Exception {
+        withBank(kind, () -> {
+            AtomicInteger mails = new AtomicInteger();
+            advice.wrapper = call -> {
+                book();
+                Object receipt = call.proceed();
+                mails.incrementAndGet();
+                return "signed " + receipt;
+            };
+            String receipt = bank.pay(1, this::book);
+            assertThat(bank.pay(1, this::book)).isEqualTo(receipt).containsOnlyOnce("signed");
+            inTransaction(true, () -> {
+                book();
+                assertThat(bank.pay(1, this::book)).isEqualTo(receipt);
+                assertThat(bank.pay(2, this::book)).isEqualTo(bank.pay(2, this::book));
+            });
+            assertThat(mails).hasValue(2);
+            assertThat(ledger.effects()).isEqualTo(5);
+        });
+    }
+
+    @Test
+    void anAspectDecidesWhetherTheWorkHasFailed() throws Exception {
+        withBank("postgres", () -> {
+            advice.wrapper = call -> {
+                call.proceed();
+                throw new IOException("declined");
+            };
+            assertThatThrownBy(() -> bank.pay(1, this::book)).isInstanceOf(IOException.class);
+            assertThat(ledger.effects()).isZero();
+
+            advice.wrapper = call -> {
+                try {
+                    return call.proceed();
+                } catch (IOException once) {
+                    return call.proceed();
+                }
+            };
+            AtomicInteger tries = new AtomicInteger();
+            bank.pay(1, () -> {
+                if (tries.incrementAndGet() == 1) {
+                    throw new IOException("try again");
+                }
+                return book();
+            });
+            assertThat(ledger.effects()).isEqualTo(1);
+
+            advice.wrapper = call -> "answered " + new JdbcTemplate(pool).update("INSERT INTO effects VALUES (1)");
+            assertThat(bank.pay(2, this::book)).isEqualTo("answered 1").isEqualTo(bank.pay(2, this::book));
+            assertThat(ledger.effects()).isEqualTo(2);
+        });
+    }
+}
