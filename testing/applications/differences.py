@@ -133,15 +133,16 @@ DIFFERENCES = [
         for code in ("LH0567", "LH0568")
     ),
     Difference(
-        "Any exception rolls back, also a checked one, because half a payment must not commit without its key.",
-        None,
-        lambda shape, _: shape.option("exception") in java.CHECKED_EXCEPTIONS,
-        excuses=("rows", "events"),
+        "Spring keeps a lock without `db` for its caller's transaction, and cannot refresh what that has read.",
+        "LH0543",
+        lambda shape, framework: (
+            framework.name in java.SPRING and shape.calls[0] == "plain lock" and "transaction" in shape.before
+        ),
     ),
     Difference(
-        "A caller's transaction cannot commit after such an exception.",
-        "UnexpectedRollbackException",
-        lambda shape, _: shape.option("exception") in java.CHECKED_EXCEPTIONS and shape.has_transaction,
+        "A retry would repeat a separate transaction of Spring.",
+        "LH0563",
+        lambda shape, framework: framework.name in java.SPRING and shape.work == "other connection",
     ),
     Difference(
         "In Java, a result that JSON turns into another class is changed only for a repeat.",
@@ -152,7 +153,7 @@ DIFFERENCES = [
     Difference(
         "An exception rolls back although a declaration says otherwise.",
         "LH0569",
-        lambda shape, _: shape.option("transactional") in java.ATTRIBUTES_THAT_COMMIT_FAILURES,
+        lambda shape, _: java.would_commit_failure(shape),
         excuses=("rows", "events", "error"),
     ),
     Difference(

@@ -38,10 +38,16 @@ SPRING = (*ANNOTATED, "spring-programmatic")
 ALL = (*SPRING, *JDBC)
 
 ATTRIBUTES_THAT_CANNOT_WRITE = ("SUPPORTS", "NOT_SUPPORTED", "NEVER", "readOnly")
-ATTRIBUTES_THAT_COMMIT_FAILURES = ("noRollbackFor", "noRollbackForClassName")
-CHECKED_EXCEPTIONS = ("checked", "SQLException")
+_ATTRIBUTES_THAT_COMMIT_FAILURES = ("noRollbackFor", "noRollbackForClassName")
+_CHECKED_EXCEPTIONS = ("checked", "SQLException")
 RESULTS_THAT_JSON_CHANGES = ("Map", "Object", "ignored field")
 UNSTORABLE_RESULTS = ("interface",)
+
+
+def would_commit_failure(shape: Shape) -> bool:
+    """Returns whether Spring alone commits after an exception that the program's method may throw."""
+    has_rule = shape.option("transactional") in _ATTRIBUTES_THAT_COMMIT_FAILURES
+    return has_rule or shape.option("exception") in _CHECKED_EXCEPTIONS
 
 
 def _is_postgres(shape: Shape) -> bool:
@@ -155,7 +161,7 @@ HABITS = [
     _transactional("MANDATORY", lambda shape: shape.has_transaction),
     *(_transactional(value, lambda shape: shape.calls == ("call",)) for value in ATTRIBUTES_THAT_CANNOT_WRITE),
     *map(_transactional, ("isolation", "timeout", "timeoutString", "label", "transactionManager")),
-    *map(_transactional, ("rollbackFor", "rollbackForClassName", *ATTRIBUTES_THAT_COMMIT_FAILURES)),
+    *map(_transactional, ("rollbackFor", "rollbackForClassName", *_ATTRIBUTES_THAT_COMMIT_FAILURES)),
     Habit("transactional", "of Jakarta", ANNOTATED),
     Habit(
         "transactional",
@@ -232,7 +238,7 @@ HABITS = [
     ),
     *(
         Habit("exception", kind, ALL, fits=lambda shape: shape.work == "exception")
-        for kind in (*CHECKED_EXCEPTIONS, "Error")
+        for kind in (*_CHECKED_EXCEPTIONS, "Error")
     ),
     *(
         Habit("result", form, ANNOTATED)

@@ -13,12 +13,14 @@ import org.springframework.context.annotation.Import;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
+import org.springframework.scheduling.annotation.EnableScheduling;
 import org.springframework.transaction.annotation.EnableTransactionManagement;
 
 /** The Spring context. One serves every database and isolation level, because a context takes long to start. */
 @Configuration(proxyBeanMethods = false)
 @EnableTransactionManagement
 @EnableAspectJAutoProxy
+@EnableScheduling
 @Import({Services.class, Tenants.UnorderedAspect.class, Tenants.OrderedAspect.class})
 class Application {
     private static final Map<Variant, ApplicationContext> STARTED = new HashMap<>();

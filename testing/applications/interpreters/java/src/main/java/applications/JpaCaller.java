@@ -15,6 +15,7 @@ import java.util.Map;
 import java.util.concurrent.Callable;
 import javax.sql.DataSource;
 import org.hibernate.Session;
+import org.hibernate.dialect.PostgreSQLDialect;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.orm.jpa.EntityManagerHolder;
@@ -31,6 +32,14 @@ final class JpaCaller extends SpringCaller {
     private final EntityManagerFactory factory;
     private final EntityManager entities;
 
+    /** Without arrays, the statements for these entities are the same on every database. */
+    static class CommonDialect extends PostgreSQLDialect {
+        @Override
+        public boolean useArrayForMultiValuedParameters() {
+            return false;
+        }
+    }
+
     static class Beans {
         @Bean
         LocalContainerEntityManagerFactoryBean entityManagerFactory(DataSource source) {
@@ -38,9 +47,8 @@ final class JpaCaller extends SpringCaller {
             factory.setDataSource(source);
             factory.setManagedTypes(PersistenceManagedTypes.of(Entities.classNames()));
             factory.setJpaVendorAdapter(new HibernateJpaVendorAdapter());
-            // The statements for these entities are the same on every database.
             factory.setJpaPropertyMap(Map.of(
-                    "hibernate.dialect", "org.hibernate.dialect.PostgreSQLDialect",
+                    "hibernate.dialect", new CommonDialect(),
                     "hibernate.boot.allow_jdbc_metadata_access", "false"));
             return factory;
         }

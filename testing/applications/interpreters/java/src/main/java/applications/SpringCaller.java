@@ -41,13 +41,13 @@ abstract class SpringCaller extends Caller {
 
     @Override
     Object call(String name, Callable<Object> body) throws Exception {
-        return declare(List.of(Annotations.IDEMPOTENT), resultType).run(context, name, null, body);
+        return declare(List.of(Annotations.IDEMPOTENT), resultType).run(context, body, name);
     }
 
     @Override
     Object callWithLock(String name, JsonNode lock, Callable<Object> body) throws Exception {
         List<Annotation> both = List.of(Annotations.IDEMPOTENT, Annotations.locked(lock.get("db").asBoolean()));
-        return declare(both, resultType).run(context, name, lock.get("name").asString(), body);
+        return declare(both, resultType).run(context, body, name, lock.get("name").asString());
     }
 
     /**
@@ -58,7 +58,7 @@ abstract class SpringCaller extends Caller {
     Object job(String name, Callable<Object> body) throws Exception {
         AtomicReference<Object> value = new AtomicReference<>();
         Declaration method = declare(Annotations.JOB, void.class);
-        Callable<Object> invocation = () -> method.run(context, null, null, () -> value.getAndSet(body.call()));
+        Callable<Object> invocation = () -> method.run(context, () -> value.getAndSet(body.call()));
         if (request.isPlain()) {
             invocation.call();
         } else {
@@ -72,9 +72,12 @@ abstract class SpringCaller extends Caller {
     Object lock(String name, boolean hasDb, Callable<Object> body) throws Exception {
         List<Annotation> locked = List.of(Annotations.locked(hasDb));
         if (hasDb) {
-            return declare(locked, resultType).run(context, null, name, body);
+            return declare(locked, resultType).run(context, body, null, name);
         }
-        return request.isPlain() ? body.call() : new Declaration(locked, resultType).run(context, null, name, body);
+        if (request.isPlain()) {
+            return body.call();
+        }
+        return new Declaration(locked, resultType, List.of(Exception.class)).run(context, body, null, name);
     }
 
     /** An annotation has fixed options, so this uses a template. */
@@ -170,7 +173,7 @@ abstract class SpringCaller extends Caller {
         if (!request.isPlain()) {
             annotations.addAll(leasehold);
         }
-        return new Declaration(annotations, result);
+        return new Declaration(annotations, result, Values.checkedExceptions(request));
     }
 
     private void showTransaction() {

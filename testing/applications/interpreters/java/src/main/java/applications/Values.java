@@ -5,6 +5,7 @@ import io.leasehold.LeaseholdException;
 import java.io.IOException;
 import java.lang.reflect.Type;
 import java.math.BigDecimal;
+import java.sql.SQLException;
 import java.time.DayOfWeek;
 import java.time.Instant;
 import java.util.List;
@@ -64,10 +65,19 @@ final class Values {
     static void fail(Request request) throws Exception {
         switch (request.option("exception")) {
             case "checked" -> throw new IOException(PLANNED);
-            case "SQLException" -> throw new java.sql.SQLException(PLANNED);
+            case "SQLException" -> throw new SQLException(PLANNED);
             case "Error" -> throw new AssertionError(PLANNED);
             default -> throw new PlannedFailure();
         }
+    }
+
+    /** Returns what a method must declare for {@link #fail}. */
+    static List<Type> checkedExceptions(Request request) {
+        return switch (request.option("exception")) {
+            case "checked" -> List.of(IOException.class);
+            case "SQLException" -> List.of(SQLException.class);
+            default -> List.of();
+        };
     }
 
     static String describe(Object value) {
