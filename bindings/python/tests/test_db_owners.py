@@ -187,7 +187,7 @@ async def test_a_write_with_another_session_warns_once_with_its_place(way, caplo
 
     other = kind(way.server, None)
     await other._run(test) if way.is_async else other.run(test)
-    assert caplog.messages[0].startswith(__file__) and "another connection" in caplog.text
+    assert f"at {__file__}:" in caplog.messages[0] and "LH0561" in caplog.messages[0]
 
 
 @pytest.mark.parametrize(
@@ -231,4 +231,4 @@ async def test_a_write_with_another_alias_of_django_warns_unless_a_nested_call_c
     await shop.report(covered)
     assert not caplog.records
     await shop.pay(uncovered)
-    assert caplog.messages[0].startswith(__file__) and "another connection" in caplog.text
+    assert f"at {__file__}:" in caplog.messages[0] and "LH0561" in caplog.messages[0]

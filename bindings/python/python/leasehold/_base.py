@@ -138,13 +138,15 @@ def check_entry(lease: Held) -> None:
         _transactions.check_outside("released-before-commit")
 
 
-def end_blocks(leases: list[Held], body_error: BaseException | None, *, is_exclusive: bool) -> list[_native.Lease]:
+def end_blocks(
+    leases: list[Held], body_error: BaseException | None, *, is_exclusive: bool, is_strict: bool
+) -> list[_native.Lease]:
     """Checks the end of a block, and returns the leases to release. A transaction of `db` may keep the others."""
     due = [each for lease in leases for each in _leave_block(lease)]
     if body_error is not None and leases:
         check_abandoned_thread(body_error)
     elif is_exclusive:
-        _check_release(due)
+        _check_release(due, is_strict=is_strict)
     return due
 
 
@@ -166,9 +168,12 @@ def check_kept(leases: list[Held], body_error: BaseException | None) -> None:
                     report_end(lost, body_error)
 
 
-def _check_release(leases: list[_native.Lease]) -> None:
+def _check_release(leases: list[_native.Lease], *, is_strict: bool) -> None:
     frees = (lease.release_would_free for lease in leases)
     if _transactions.are_possible() and any(frees):
+        if is_strict:
+            # `check_entry` cannot see a session that a FastAPI dependency has begun on another thread.
+            _transactions.check_outside("released-before-commit")
         _transactions.check_committed("released-before-commit")
 
 

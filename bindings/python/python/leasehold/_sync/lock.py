@@ -161,7 +161,7 @@ class _ContextManager(Generic[_E]):
         if not ended:
             _base.report_unmatched_exit(self._blocks.undecided(), error)
         leases: list[_base.Held] = [lease for lease in ended if lease is not None]
-        due = _base.end_blocks(leases, error, is_exclusive=self._is_exclusive)
+        due = _base.end_blocks(leases, error, is_exclusive=self._is_exclusive, is_strict=self._is_strict)
         # If one release raises, dropping the other calls completes them in the background.
         for native, release in [(native, native.release()) for native in due]:
             try:

@@ -181,7 +181,7 @@ class _ContextManager(Generic[_E]):
         for _, watcher in ended:
             error = watcher.stop(error)
         leases: list[_base.Held] = [lease for lease, _ in ended if lease is not None]
-        due = _base.end_blocks(leases, body_error, is_exclusive=self._is_exclusive)
+        due = _base.end_blocks(leases, body_error, is_exclusive=self._is_exclusive, is_strict=self._is_strict)
         # If one release raises, dropping the other calls completes them in the background.
         for native, release in [(native, native.release()) for native in due]:
             try:
