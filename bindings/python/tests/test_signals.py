@@ -110,7 +110,7 @@ async def lock_in_call(way, client, name, work, **options):
     await call(way, client, name, locked, **options)
 
 
-async def each_point(client, use, check=None):
+async def each_point(way, client, use, check=None):
     """Interrupts `use(number)` at each point in turn. `check(number)` runs while the exception is still alive."""
     observer = leasehold.Client._of(client._client)
     with handler_that_raises(TimeLimit):
@@ -130,7 +130,7 @@ async def each_point(client, use, check=None):
             while held := observer.list():
                 assert time.monotonic() < deadline, f"{held} is held after a signal at the {interruption.place}"
                 gc.collect()
-                time.sleep(0.001)
+                await way.sleep(0.001)
 
 
 @pytest.fixture(autouse=True)
@@ -178,7 +178,7 @@ async def test_after_a_signal_at_any_point_the_next_payment_commits(way, form, f
             booked = way.server.sql(f"SELECT count(*) FROM effects WHERE id = {number}")
             assert way.server.sql(f"SELECT count(*) FROM leasehold_done WHERE name = 'first:{number}'") == booked, place
 
-    await each_point(client, use, check)
+    await each_point(way, client, use, check)
 
 
 @pytest.mark.parametrize("form", [call, job, lock])
@@ -189,7 +189,7 @@ async def test_a_signal_at_any_point_leaves_no_lease_without_db(way, form):
     async def work(lease):
         return Decimal(1)
 
-    await each_point(client, lambda number: form(way, client, f"first:{number}", work))
+    await each_point(way, client, lambda number: form(way, client, f"first:{number}", work))
 
 
 @on("driver-sqlite", "async_core-sqlite")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import traceback
+import weakref
 from collections.abc import Iterator
 from contextvars import ContextVar
 from types import FrameType
@@ -28,7 +29,7 @@ class RunningWork:
     def begin(self, transaction: _native.Transaction | None = None) -> None:
         """Makes it the innermost work of the current context."""
         self.transaction = transaction
-        _running.set((*_still_running(), self))
+        _running.set(tuple(map(weakref.ref, [*_still_running(), self])))
 
     def end(self, *_: object) -> None:
         """Ends it, in every context."""
@@ -39,11 +40,12 @@ class RunningWork:
     __exit__ = end
 
 
-_running: ContextVar[tuple[RunningWork, ...]] = ContextVar("leasehold_running", default=())
+_running: ContextVar[tuple[weakref.ref[RunningWork], ...]] = ContextVar("leasehold_running", default=())
+"""The references are weak, because a signal can keep work from calling `end`."""
 
 
 def _still_running() -> list[RunningWork]:
-    return [work for work in _running.get() if not work.has_ended]
+    return [work for each in _running.get() if (work := each()) is not None and not work.has_ended]
 
 
 def report(mistake: str, moment: Moment, place: str | None, /, *, is_strict: bool = False, **details: str) -> None:

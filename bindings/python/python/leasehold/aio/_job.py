@@ -159,26 +159,29 @@ class Runner(Generic[_S]):
     async def _perform(self, method: str, run: _native.JobRun, job: Callable[[JobRun], Awaitable[_R]]) -> Ran[_R]:
         lease = JobRun(run)
         earlier_cancellations = _cancellations()
-        watcher = LossWatcher(lease, self._on_lost)
+        watcher = None
         try:
+            watcher = LossWatcher(lease, self._on_lost)
             with RunningWork():
                 result = job(lease)
                 # A plain function has done its work by now, so it must be marked as done too.
                 value = check_result(await result if inspect.isawaitable(result) else result)
                 if method == "job":
                     await complete(value)
+            # A watcher that a signal has left running would keep the run alive, so this is inside the `try`.
+            watcher.stop(None)
         except GeneratorExit:
             # A coroutine that is being closed cannot wait. The engine ends a dropped run in the background.
             run.end("GeneratorExit", True).cancel()
-            watcher.stop(None)
+            if watcher is not None:
+                watcher.stop(None)
             raise
         except BaseException as error:
-            own_error = watcher.stop(error)
+            own_error = error if watcher is None else watcher.stop(error)
             # The function may have turned a cancellation into another exception.
             with _jobs.ending(method, run, own_error, is_cancelled=_cancellations() > earlier_cancellations) as end:
                 await wait(end)
             raise
-        watcher.stop(None)
         # The function may have swallowed a cancellation.
         with _jobs.ending(method, run, None, is_cancelled=_cancellations() > earlier_cancellations) as end:
             await wait(end)

@@ -49,7 +49,7 @@ class _Reader:
 
     def __del__(self) -> None:
         # The tasks of a closed loop never run again, so leave the queues that they wait in.
-        while self._calls.waiting:
+        while hasattr(self, "_calls") and self._calls.waiting:
             self._calls.waiting.popitem()[1][0].cancel()
 
 
@@ -60,8 +60,10 @@ _loops: weakref.WeakValueDictionary[int, _Calls] = weakref.WeakValueDictionary()
 def _calls_of(loop: asyncio.AbstractEventLoop) -> _Calls:
     calls = _loops.get(id(loop))
     if calls is None:
-        calls = _loops[id(loop)] = _Calls(loop)
+        calls = _Calls(loop)
         _sys.add_reader(loop, calls.notifier.fileno(), _Reader(calls))
+        # Only now, because after a signal nobody would wake its calls.
+        _loops[id(loop)] = calls
     return calls
 
 
