@@ -2,15 +2,18 @@
 
 import contextlib
 import copy
+from typing import Annotated
 
 import django.db
+import fastapi
 import pytest
 import sqlalchemy as sa
 import sqlmodel
-from conftest import output
+from conftest import TIMEOUT, output
 from databases import EFFECT, on, tenants
 from databases import way as way
 from fastapi.encoders import jsonable_encoder
+from fastapi.testclient import TestClient
 from test_db_orm import Bank, Customer, reported
 
 import leasehold
@@ -216,6 +219,27 @@ async def test_strict_refuses_a_lock_without_db_in_a_transaction_before_its_bloc
     async with way.enter(client.lock("stock", wait=0)), way.transaction():
         await way.execute(EFFECT)
     assert (entered, way.server.effects) == ([], 1)
+
+
+@on("session-postgres")
+async def test_strict_rolls_back_a_lock_without_db_in_the_transaction_of_a_fastapi_dependency(way):
+    client = connect(way)
+    app = fastapi.FastAPI()
+
+    def open_session():
+        with way.db.begin():
+            yield way.db
+
+    @app.post("/")
+    def book(session: Annotated[sa.orm.Session, fastapi.Depends(open_session, scope="function")]):
+        with client.lock("stock"):
+            session.execute(sa.text(EFFECT))
+
+    with reported("LH0541", True, None):
+        TestClient(app).post("/")
+    assert way.server.effects == 0
+    with client.lock("stock", wait=TIMEOUT):
+        pass
 
 
 @on("session-mysql", "async_session-mariadb")
