@@ -99,7 +99,6 @@ export! {
     Java_io_leasehold_Native_refuseReplay => idempotent::refuse_replay,
     Java_io_leasehold_Native_forgetIdempotent => idempotent::forget,
     Java_io_leasehold_Native_checkKey => mistakes::check_key,
-    Java_io_leasehold_Native_warning => mistakes::warning,
     Java_io_leasehold_Native_report => mistakes::report,
     Java_io_leasehold_Native_strictByDefault => mistakes::strict_by_default,
     Java_io_leasehold_Native_isForever => parse::is_forever,

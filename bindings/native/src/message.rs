@@ -23,9 +23,6 @@ impl<'a> Request<'a> {
     }
 
     pub(crate) fn optional_flag(&mut self) -> Option<bool> {
-        if self.0.is_empty() {
-            return None;
-        }
         u64::try_from(self.number()).ok().map(|number| number != 0)
     }
 

@@ -36,19 +36,6 @@ pub fn report(_: Handle, mut request: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().text(&text.unwrap_or_default()))
 }
 
-/// Takes a mistake's name, an optional place, and a list of details, each a name and a value. Replies with the text to
-/// log, which is empty if the place has had this warning.
-pub fn warning(_: Handle, mut request: Request<'_>) -> Result<Reply> {
-    let name = request.text();
-    let Some(mistake) = Mistake::find(&name) else { unreachable!("there is no mistake {name}") };
-    let place = request.optional_text();
-    let details: Vec<_> = (0..request.number()).map(|_| (request.text(), request.text())).collect();
-    let details: Vec<_> = details.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-    let worker = Worker::current();
-    let text = mistake.warning(place.as_deref().map(|place| worker.warned.place(place)), &details);
-    Ok(Reply::done().text(&text.unwrap_or_default()))
-}
-
 /// Checks the parts of a key. The request and the reply are those of `check`. Unless the handle is 0, this also finds
 /// another function with the same key and handle, which is any number that stands for the client.
 pub fn check_key(client: Handle, request: Request<'_>) -> Result<Reply> {

@@ -101,7 +101,6 @@ const OPERATIONS: &[(&str, Operation)] = &[
     ("savepointSql", sql::savepoint),
     ("isForever", parse::is_forever),
     ("connectionWaitWithoutLease", db::connection_wait_without_lease),
-    ("warning", mistakes::warning),
     ("report", mistakes::report),
     ("checkKey", mistakes::check_key),
     ("checkFingerprint", mistakes::check_fingerprint),

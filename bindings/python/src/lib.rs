@@ -70,7 +70,6 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(log::take_log_records, module)?)?;
     module.add_function(wrap_pyfunction!(mistakes::forget_warnings, module)?)?;
     module.add_function(wrap_pyfunction!(mistakes::report, module)?)?;
-    module.add_function(wrap_pyfunction!(mistakes::warning, module)?)?;
     module.add_function(wrap_pyfunction!(process::epoch, module)?)?;
     module.add_function(wrap_pyfunction!(process::flush_before_exit, module)?)?;
     module.add_function(wrap_pyfunction!(process::keep_leases, module)?)?;

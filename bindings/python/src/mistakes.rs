@@ -57,22 +57,6 @@ pub(crate) fn report(
     mistake.report(situation, place, &details).map_err(|error| to_exception(py, &error.into()))
 }
 
-/// Returns the text to log for a mistake, unless the place has had it. Without a place, it warns every time.
-#[pyfunction]
-pub(crate) fn warning(
-    name: &str,
-    place: Option<Lossy>,
-    details: &Bound<'_, PyDict>,
-) -> PyResult<Option<String>> {
-    let mistake = Mistake::find(name).ok_or_else(|| PyValueError::new_err(format!("no mistake {name}")))?;
-    let mut texts: Vec<(Lossy, Lossy)> = Vec::new();
-    for (name, value) in details {
-        texts.push((name.extract()?, value.extract()?));
-    }
-    let details: Vec<_> = texts.iter().map(|(name, value)| (name.0.as_str(), value.0.as_str())).collect();
-    Ok(mistake.warning(place.as_ref().map(|place| WARNED.place(&place.0)), &details))
-}
-
 /// Lets each place have its warnings again.
 #[pyfunction]
 pub(crate) fn forget_warnings() {
@@ -114,29 +98,6 @@ impl RecentKeys {
             keys::check_arguments(&key.0, function, &arguments),
         ])
     }
-
-    /// Returns the texts to log for a decorator. `form` is equal for two decorators that compute the same keys.
-    fn declare(&self, form: Lossy, identity: Lossy, label: Lossy) -> Vec<String> {
-        let function = Function { identity: &identity.0, label: &label.0 };
-        warnings([self.check_sharing(&form.0, function)])
-    }
-
-    /// Returns the texts to log for the key of a call. `arguments` are those from which it was computed.
-    fn check(
-        &self,
-        key: Lossy,
-        identity: Lossy,
-        label: Lossy,
-        arguments: Vec<Bound<'_, PyAny>>,
-    ) -> Vec<String> {
-        let function = Function { identity: &identity.0, label: &label.0 };
-        let arguments: Vec<_> = arguments.iter().filter_map(argument).collect();
-        warnings([
-            self.check_sharing(&key.0, function),
-            keys::check_parts(&key.0, function, WORDS),
-            keys::check_arguments(&key.0, function, &arguments),
-        ])
-    }
 }
 
 impl RecentKeys {
@@ -162,12 +123,4 @@ type Found = (&'static str, String, BTreeMap<&'static str, String>);
 fn found(findings: impl IntoIterator<Item = Option<Finding>>) -> Vec<Found> {
     let convert = |Finding { mistake, place, details }| (mistake.name(), place, BTreeMap::from_iter(details));
     findings.into_iter().flatten().map(convert).collect()
-}
-
-fn warnings(findings: impl IntoIterator<Item = Option<Finding>>) -> Vec<String> {
-    let warning = |finding: Finding| {
-        let details: Vec<_> = finding.details.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        finding.mistake.warning(Some(WARNED.place(&finding.place)), &details)
-    };
-    findings.into_iter().flatten().filter_map(warning).collect()
 }

@@ -149,10 +149,6 @@ catalogue! {
     DetachedLockInWork = 544, "detached-lock-in-work",
         "{method} of {name} is called inside work with db[, at {at}]. Its lock does not last until the commit, so it \
          protects nothing that the transaction writes; {advice}";
-    /// An ORM has loaded objects before a lock or a fence.
-    LoadedBeforeLock = 545, "loaded-before-lock",
-        "{function} begins with entities that its {session} has loaded earlier. It gets those instead of the current \
-         rows, so saving one can overwrite newer data; load them only under the lock[, and {advice}]";
     /// Work reads a collection that was loaded before its lock, and could not be reloaded.
     StaleCollection = 546, "stale-collection",
         "[{function}|the work] reads {collection}, which was loaded before its lock and could not be reloaded\
@@ -204,8 +200,8 @@ catalogue! {
          not commit inside the work";
     /// A statement of work with `db` has made the database commit.
     ImplicitCommit = 568, "implicit-commit",
-        "the database has committed in the middle of the work, as MySQL does at DDL and TRUNCATE; a crash would repeat \
-         that part";
+        "the database has committed in the middle of the work, as MySQL does at DDL, TRUNCATE and BEGIN; a crash would \
+         repeat that part";
     /// A framework's declaration asks for a commit after an exception.
     CommitAfterException = 569, "commit-after-exception",
         "{function} has {declaration}, but with db every exception rolls the work back, so that no part of it commits \
@@ -239,9 +235,6 @@ catalogue! {
     MissingHook = 576, "missing-hook",
         "this version of {framework} has no {hook}, so [{effect}|a check of work with db is missing]; \
          [{advice}|upgrade Leasehold, or use a version that its manual lists]";
-    /// An attribute of a framework's transaction does not apply to work with `db`.
-    IgnoredDeclaration = 577, "ignored-declaration",
-        "{declaration} of {function} has no effect with db[, because {cause}]; [{advice}|remove it]";
     /// An earlier run has committed a part of its work, and has not finished.
     RepeatedPart = 578, "repeated-part",
         "an earlier run committed in the middle of its work and did not finish, so this run may repeat that part";
