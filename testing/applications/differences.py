@@ -178,6 +178,11 @@ DIFFERENCES = [
         lambda shape, framework: shape.option("ending") == "rollback" and framework.name == "knex",
     ),
     Difference(
+        "A lock cannot reload a collection of JPA whose filter it does not know.",
+        "LH0546",
+        lambda shape, _: java.reads_filtered_collection(shape),
+    ),
+    Difference(
         "A lock cannot refresh an entity that has changes of its own.",
         "LH0547",
         lambda shape, _: shape.option("own change") == "account",

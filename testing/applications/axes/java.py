@@ -50,6 +50,11 @@ def would_commit_failure(shape: Shape) -> bool:
     return has_rule or shape.option("exception") in _CHECKED_EXCEPTIONS
 
 
+def reads_filtered_collection(shape: Shape) -> bool:
+    is_read = shape.option("invoices") is not None or shape.option("debit") == "of an invoice"
+    return is_read and shape.option("earlier read") in ("filtered collection", "filtered join fetch")
+
+
 def _is_postgres(shape: Shape) -> bool:
     return shape.database == "postgres"
 
