@@ -27,8 +27,9 @@ class SetUpTest extends WithLedger {
                 ReflectionTestUtils.<Object>invokeMethod(context.getBean("leaseholdHealthIndicator"), "health"));
     }
 
+    /** On PostgreSQL, the schema of any other test would count as a tenant's. */
     @ParameterizedTest
-    @ValueSource(strings = {"postgres", "mysql", "sqlite"})
+    @ValueSource(strings = {"mysql", "sqlite"})
     void theHealthCheckShowsAMissingTable(String kind) throws Exception {
         run(kind, application(Jdbc.class, NestedWorkTest.Bank.class), () -> {
             ledger.execute("DROP TABLE leasehold_done");
