@@ -17,6 +17,7 @@ from databases import on
 from databases import way as way
 
 import leasehold
+from leasehold._event_loops import current_task
 
 # A signal can come between the creation of a coroutine and its first step.
 pytestmark = pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
@@ -46,6 +47,7 @@ class Interruption:
 
     def __init__(self, number):
         self._remaining = number
+        self._task = current_task()
         self.place = None
 
     def __enter__(self):
@@ -59,8 +61,8 @@ class Interruption:
         module = frame.f_globals.get("__name__", "")
         if event not in ("call", "c_return") or not module.startswith("leasehold."):
             return
-        # asyncio logs the exception of a callback, and no caller gets it.
-        if module == "leasehold.aio._wait" and code.co_name in ("__call__", "_wake"):
+        # An exception in another task, a callback or a finalizer cannot reach the caller.
+        if current_task() is not self._task or code.co_name == "__del__":
             return
         if event == "call":
             is_resumed = code.co_flags & (inspect.CO_GENERATOR | inspect.CO_COROUTINE) and not _is_at_start(frame)
