@@ -4,6 +4,7 @@ import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.PersistenceException;
 import java.util.Collections;
 import java.util.Set;
+import java.util.WeakHashMap;
 import org.apache.commons.logging.LogFactory;
 import org.hibernate.engine.spi.CollectionEntry;
 import org.hibernate.engine.spi.SessionFactoryImplementor;
@@ -11,8 +12,6 @@ import org.hibernate.event.spi.EventType;
 import org.hibernate.event.spi.InitializeCollectionEvent;
 import org.hibernate.event.spi.InitializeCollectionEventListener;
 import org.springframework.beans.factory.ListableBeanFactory;
-import org.springframework.util.ConcurrentReferenceHashMap;
-import org.springframework.util.ConcurrentReferenceHashMap.ReferenceType;
 
 /**
  * Notes the collections that Hibernate has loaded by itself, which are safe to reload. Any other may come from a query
@@ -20,7 +19,7 @@ import org.springframework.util.ConcurrentReferenceHashMap.ReferenceType;
  */
 final class WholeCollections implements InitializeCollectionEventListener {
     private static final Set<CollectionEntry> KNOWN =
-            Collections.newSetFromMap(new ConcurrentReferenceHashMap<>(16, ReferenceType.WEAK));
+            Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
 
     private WholeCollections() {
     }

@@ -115,6 +115,8 @@ class OldDataTest extends WithLedger {
                     entities = SharedEntityManagerCreator
                             .createSharedEntityManager(context.getBean(EntityManagerFactory.class));
                     jdbc = new JdbcTemplate(ledger.source());
+                    // All tests share one MySQL database, where Hibernate may fail to drop tables with foreign keys.
+                    List.of("purse_points", "invoice", "purse").forEach(table -> jdbc.update("DELETE FROM " + table));
                     jdbc.update("INSERT INTO purse (id, cents, daily) VALUES (1, 0, 0), (2, 0, 0)");
                     jdbc.update("INSERT INTO invoice (id, cents, paid, purse_id) VALUES (1, 300, true, 1),"
                             + " (2, 5, false, 1)");
@@ -204,6 +206,8 @@ class OldDataTest extends WithLedger {
             List<Invoice> invoices = purse().invoices;
             assertThat(invoices).hasSize(2);
             assertThat(purse().points).isEmpty();
+            // What is known of a collection must last as long as the collection.
+            System.gc();
             asAnotherCaller(() -> purse().points.merge("miles", 1L, Long::sum));
             jdbc.update("INSERT INTO invoice (id, cents, paid, purse_id) VALUES (3, 20, false, 1)");
             jdbc.update("DELETE FROM invoice WHERE id = 1");
