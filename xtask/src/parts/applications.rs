@@ -4,15 +4,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::programs::text;
-use super::python::{Staged, python, run_tests};
+use super::python::{ENVIRONMENT, Staged, python, run_tests};
 use super::{java, node};
 use crate::Result;
 use crate::context::{Session, Tier};
 
 const TESTS: &str = "testing/applications";
 const JAVA_INTERPRETERS: &str = "testing/applications/interpreters/java";
-/// The virtual environment of [`Staged`], in the target directory.
-const ENVIRONMENT: &str = "python/venv";
 const SQLALCHEMY_2_1: &str = "testing/applications/requirements-sqlalchemy-2.1.txt";
 /// The locks are in Redis, and the applications' data is in the others.
 const STORES: &str = "redis postgres mariadb mysql";

@@ -12,7 +12,7 @@ use crate::{Result, failed_tests};
 const SOURCES: &str = "bindings/python/python";
 const REQUIREMENTS: &str = "bindings/python/requirements.txt";
 /// The virtual environment with those requirements, in the target directory.
-const ENVIRONMENT: &str = "python/venv";
+pub(super) const ENVIRONMENT: &str = "python/venv";
 
 /// The package with the workspace's own build of the module, and a virtual environment with the test tools.
 #[derive(Debug)]
