@@ -10,9 +10,8 @@ const POOL_SIZE = 3;
 /** Every caller can have two connections. */
 const LARGE_POOL_SIZE = 4 * POOL_SIZE;
 
-/** The libraries without an extension and with the usual size, which serve later requests too. */
-const usual = new Map();
-const special = { variant: undefined, libraries: new Map() };
+/** By the name of a database: the variant of its last request, and the libraries that are open for that. */
+const opened = new Map();
 
 function settingsOf({ dialect, host, port, user, password, database }, { isolation, size }, tenant) {
   const login = { host, port, user, password, database };
@@ -25,14 +24,13 @@ function settingsOf({ dialect, host, port, user, password, database }, { isolati
 }
 
 /** Returns what distinguishes the libraries of one request from those of another. */
-function variantOf({ database, isolation, options }) {
+function variantOf({ isolation, options }) {
   const needsTwoConnections =
     options["global read"] === "of another table" ||
     options["global read"] === "of the changed row" ||
     options.extension === "batch around each query" ||
     options.limiter !== undefined;
   return {
-    database: database.name,
     isolation: options.isolation === "of the transaction" ? "read committed" : isolation,
     size: needsTwoConnections ? LARGE_POOL_SIZE : POOL_SIZE,
     extension: options.extension,
@@ -45,27 +43,26 @@ async function open(database, variant, tenant) {
   return variant.extension ? EXTENSIONS[variant.extension](library) : library;
 }
 
+/** Closes the libraries of another variant, because a server has too few connections for all. */
+async function prepareLibraries(request) {
+  const variant = JSON.stringify(variantOf(request));
+  const last = opened.get(request.database.name);
+  if (last?.variant === variant) {
+    return;
+  }
+  for (const library of last?.libraries.values() ?? []) {
+    await (await library).close();
+  }
+  opened.set(request.database.name, { variant, libraries: new Map() });
+}
+
 function libraryOf(request, tenant, pool = "usual") {
-  const variant = variantOf(request);
-  const libraries = variant.size === POOL_SIZE && !variant.extension ? usual : special.libraries;
-  const name = JSON.stringify([variant, tenant, pool]);
+  const { libraries } = opened.get(request.database.name);
+  const name = `${tenant} ${pool}`;
   if (!libraries.has(name)) {
-    libraries.set(name, open(request.database, variant, tenant));
+    libraries.set(name, open(request.database, variantOf(request), tenant));
   }
   return libraries.get(name);
 }
 
-/** The servers do not allow enough connections to keep a pool of each variant. */
-async function closeUnusedLibraries(request) {
-  const variant = JSON.stringify(variantOf(request));
-  if (variant === special.variant) {
-    return;
-  }
-  for (const library of special.libraries.values()) {
-    await (await library).close();
-  }
-  special.libraries.clear();
-  special.variant = variant;
-}
-
-module.exports = { closeUnusedLibraries, libraryOf };
+module.exports = { libraryOf, prepareLibraries };

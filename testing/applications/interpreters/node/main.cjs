@@ -6,7 +6,7 @@ const { createInterface } = require("node:readline");
 const { setImmediate } = require("node:timers/promises");
 
 const { HabitCaller } = require("./habits.cjs");
-const { closeUnusedLibraries, libraryOf } = require("./libraries.cjs");
+const { libraryOf, prepareLibraries } = require("./libraries.cjs");
 const { fromPackage } = require("./modules.cjs");
 const { describeError } = require("./values.cjs");
 
@@ -41,7 +41,7 @@ async function serve(request, steps) {
 async function main() {
   for await (const line of createInterface({ input: process.stdin })) {
     const request = JSON.parse(line);
-    await closeUnusedLibraries(request);
+    await prepareLibraries(request);
     const callers = await Promise.all(request.callers.map((steps) => serve(request, steps)));
     // The engine's log lines arrive as events.
     await setImmediate();

@@ -39,7 +39,7 @@ public final class Main {
             if (prober == null) {
                 prober = Leasehold.connect(request.store());
             }
-            Pools.of(request).closeUnusual();
+            Pools.of(request).closeOthers();
             List<Future<Caller.Outcome>> running = new ArrayList<>();
             for (JsonNode steps : request.json().get("callers")) {
                 Caller caller = newCaller(framework, request);

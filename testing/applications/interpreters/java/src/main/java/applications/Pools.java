@@ -24,11 +24,11 @@ record Pools(JsonNode database, String isolation, int size, boolean isAutoCommit
         return new Pools(request.json().get("database"), isolation, size, !request.has("pool", "without auto-commit"));
     }
 
-    /** The servers do not allow enough connections to keep the pools of all settings. */
-    void closeUnusual() {
+    /** Closes this database's pools with other settings, because its server has too few connections for all. */
+    void closeOthers() {
         for (Key key : List.copyOf(OPEN.keySet())) {
             Pools other = key.pools();
-            if (!other.equals(this) && (other.size != SIZE || !other.isAutoCommit)) {
+            if (!other.equals(this) && other.database.equals(database)) {
                 OPEN.remove(key).close();
             }
         }
