@@ -278,6 +278,7 @@
               <sourceDirectories>
                 <directory>${project.basedir}</directory>
                 <directory>${project.basedir}/../spring-boot</directory>
+                <directory>${project.basedir}/../../examples/idempotency-key/spring</directory>
                 <directory>${project.basedir}/../../testing/applications/interpreters/java</directory>
                 <directory>${project.basedir}/../../testing/bench/peers/java</directory>
                 <directory>${project.basedir}/../../testing/frameworks/apps</directory>

@@ -4,10 +4,11 @@ import js from "@eslint/js";
 import globals from "globals";
 import typescript from "typescript-eslint";
 
-/** The Node.js code of the package, of the tests and benchmarks that use it, and of the HTTP client. */
+/** The Node.js code of the package, of the tests, benchmarks and examples that use it, and of the HTTP client. */
 const FOLDERS = [
   "bindings/node",
   "examples/http/node",
+  "examples/idempotency-key/express",
   "testing/applications/interpreters",
   "testing/scenarios/drivers",
   "testing/frameworks/apps",
