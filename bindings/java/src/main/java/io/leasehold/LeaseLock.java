@@ -511,8 +511,14 @@ public final class LeaseLock {
 
     private Call start(Mode mode, Duration wait, boolean failsOpen) {
         Request request = describe(new Request());
-        request.text(mode.name()).duration(waitLimit(mode, wait)).flag(failsOpen).number(NO_SCOPE);
-        return client.call(Native::acquire, request);
+        Duration limit = waitLimit(mode, wait);
+        if (mode != Mode.TRY && wait == null && limit != null) {
+            // The timeout then says where the limit comes from.
+            request.text("LIMITED").duration(limit).duration(Duration.ZERO);
+        } else {
+            request.text(mode.name()).duration(limit);
+        }
+        return client.call(Native::acquire, request.flag(failsOpen).number(NO_SCOPE));
     }
 
     /** Writes this lock for {@code read_description} in {@code lease.rs}. */

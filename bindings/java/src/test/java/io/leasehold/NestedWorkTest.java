@@ -145,7 +145,10 @@ class NestedWorkTest extends WithClients {
         try (Ledger ledger = new Ledger("sqlite"); Lease busy = other.lock("b").acquire()) {
             LeaseLock wanted = client.lock(busy.name()).ttl(Duration.ofMillis(200));
             client.idempotent("pay").in(ledger.source()).run((lease, connection) -> client.lock("a").run(held -> {
-                assertThatThrownBy(wanted::acquire).isInstanceOf(TimedOutException.class);
+                assertThatThrownBy(wanted::acquire).isInstanceOf(TimedOutException.class)
+                        .hasMessageContaining("set `wait`");
+                assertThatThrownBy(() -> wanted.acquire(Duration.ofMillis(20))).isInstanceOf(TimedOutException.class)
+                        .hasMessageNotContaining("set `wait`");
                 assertThatThrownBy(wanted.failOpen()::acquire).isInstanceOf(TimedOutException.class);
                 assertThatThrownBy(wanted.acquireAsync()::join).hasCauseInstanceOf(TimedOutException.class);
                 assertThatThrownBy(wanted.runAsync(Lease::name, task -> new Thread(task).start())::join)
