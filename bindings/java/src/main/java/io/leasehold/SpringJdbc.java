@@ -2,6 +2,7 @@ package io.leasehold;
 
 import java.lang.System.Logger.Level;
 import java.sql.Connection;
+import java.sql.SQLException;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
@@ -67,7 +68,8 @@ final class SpringJdbc implements TransactionSynchronization {
     /** Takes the connection away from Spring. {@link #complete} must follow. */
     void unbind() {
         boolean hasUsedAnother = TransactionSynchronizationManager.getResourceMap().entrySet().stream().anyMatch(
-                bound -> bound.getValue() instanceof ConnectionHolder && !earlierResources.contains(bound.getKey()));
+                bound -> bound.getValue() instanceof ConnectionHolder other
+                        && !earlierResources.contains(bound.getKey()) && !isReadOnly(other));
         TransactionSynchronizationUtils.triggerBeforeCompletion();
         callbacks = TransactionSynchronizationManager.getSynchronizations();
         TransactionSynchronizationManager.clearSynchronization();
@@ -93,6 +95,14 @@ final class SpringJdbc implements TransactionSynchronization {
                 case UNKNOWN -> STATUS_UNKNOWN;
             });
             resumeEnclosing();
+        }
+    }
+
+    private static boolean isReadOnly(ConnectionHolder other) {
+        try {
+            return other.getConnectionHandle() != null && other.getConnection().isReadOnly();
+        } catch (SQLException closed) {
+            return false;
         }
     }
 

@@ -71,9 +71,19 @@ record BoundConnection(TransactionStatus status, JdbcTransactionObjectSupport tr
                 .collect(Collectors.toSet());
     }
 
-    /** Returns whether another manager's transaction is open on this thread. */
-    boolean isBesideAnother() throws SQLException {
-        return hasOtherThan(holder());
+    /** Returns whether this thread has another connection that may write: a new one, or one in a transaction. */
+    boolean mayWriteElsewhere(Set<Object> earlierSources) throws SQLException {
+        for (Map.Entry<Object, Object> bound : TransactionSynchronizationManager.getResourceMap().entrySet()) {
+            if (!(bound.getValue() instanceof ConnectionHolder other) || other == holder()) {
+                continue;
+            }
+            boolean isNew = !earlierSources.contains(bound.getKey());
+            if (other.getConnectionHandle() == null ? isNew
+                    : (isNew || !other.getConnection().getAutoCommit()) && !other.getConnection().isReadOnly()) {
+                return true;
+            }
+        }
+        return false;
     }
 
     /** Returns the pool of this transaction. Unlike {@link #sourceOf}, it leaves a lazy connection unopened. */

@@ -122,10 +122,16 @@ final class CanonicalText {
             return value.toString();
         }
         enclosing.add(value);
-        String text = type.getSimpleName() + list(fields.stream()
-                .map(field -> field.getName() + "=" + element(ReflectionUtils.getField(field, value), false)));
-        enclosing.remove(enclosing.size() - 1);
-        return text;
+        try {
+            return type.getSimpleName() + list(fields.stream()
+                    .map(field -> field.getName() + "=" + element(ReflectionUtils.getField(field, value), false)));
+        } catch (RuntimeException | StackOverflowError unreadable) {
+            // A detached entity, for example, may have a lazy collection.
+            unstableType = type.getName();
+            return value.toString();
+        } finally {
+            enclosing.remove(enclosing.size() - 1);
+        }
     }
 
     private static boolean inherits(Class<?> type, String method) {

@@ -19,8 +19,9 @@ import org.springframework.aop.support.AopUtils;
 /**
  * One try of a method with {@code db}, in its transaction. Any exception rolls that back, also a checked one.
  *
- * <p>The claims and fences come last before the method, because an aspect may choose the tenant. The work ends outside
- * the aspects, so what they return is the stored result, and only what they throw is a failure.
+ * <p>If an aspect could choose a tenant with tables of its own, the claims and fences come last before the method.
+ * Otherwise they come first, so that no aspect runs for a repeat. The work ends outside the aspects, so what they
+ * return is the stored result, and only what they throw is a failure.
  */
 final class DatabaseAttempt {
     private final List<DatabaseRun> runs;
@@ -74,17 +75,27 @@ final class DatabaseAttempt {
     /** Runs the aspects of a method. The last one leads to {@link #enterFromAdvice}. */
     Object runThroughAdvice(Body advice) throws Throwable {
         Connection connection = bound.connection();
-        boolean hasKey = runs.stream().anyMatch(run -> run.kind() != DatabaseRun.Kind.LOCK);
         boolean isEmpty = bound.status().isNewTransaction() || LazyRoute.isUnopened(connection);
+        if (!LazyRoute.isUndecided(bound)
+                && Statements.get(title, () -> schema.noteOriginal(bound.source().orElse(null)))) {
+            return run(() -> enter(advice), () -> { });
+        }
+        // The aspects may flush the changes of the caller's entities, and a rollback would then lose those.
+        if (runs.stream().allMatch(run -> run.kind() == DatabaseRun.Kind.LOCK) || LoadedObjects.haveChanges()) {
+            return run(advice, () -> { });
+        }
         // A release would also remove the later savepoint by which the commit verifies the work.
-        Savepoint start = isEmpty || !hasKey ? null : Statements.get(title, connection::setSavepoint);
+        Savepoint start = isEmpty ? null : Statements.get(title, connection::setSavepoint);
         return run(advice, () -> undoAdvice(start));
     }
 
     /** Runs the method's own code. An aspect that retries calls this more than once. */
     Object enterFromAdvice(Body body) throws Throwable {
         try {
-            return enter(body);
+            return enter(() -> {
+                reportSharedKeys();
+                return body.proceed();
+            });
         } finally {
             noteSchema();
         }
@@ -107,7 +118,6 @@ final class DatabaseAttempt {
     }
 
     private Object proceed(Body body) throws Throwable {
-        boolean isBesideAnother = Statements.get(title, bound::isBesideAnother);
         Set<Object> earlierSources = BoundConnection.boundSources();
         Object value = null;
         try {
@@ -126,10 +136,11 @@ final class DatabaseAttempt {
         if (phase == Phase.DONE_EARLIER) {
             return earlierResult;
         }
-        if (isBesideAnother || !earlierSources.containsAll(BoundConnection.boundSources())) {
+        if (Statements.get(title, () -> bound.mayWriteElsewhere(earlierSources))) {
             Reports.inWork("other-data-source", title, Map.of("function", title,
                     "advice", "name the transaction manager of the DataSource that it writes to in @Transactional,"
-                            + " or give it to the LeaseholdTemplate"));
+                            + " or give it to the LeaseholdTemplate; if it only reads there, make that pool"
+                            + " read-only"));
         }
         return value;
     }
@@ -148,7 +159,7 @@ final class DatabaseAttempt {
             return;
         }
         try {
-            phase = claim();
+            Statements.run(title, () -> schema.claim(() -> phase = claim()));
         } catch (RuntimeException | Error failure) {
             phase = Phase.REFUSED;
             refusal = failure;
@@ -197,6 +208,15 @@ final class DatabaseAttempt {
         return result.get();
     }
 
+    private void reportSharedKeys() {
+        Statements.get(title, schema::sharingDatabase).ifPresent(database -> {
+            if (runs.stream().anyMatch(run -> run.kind() != DatabaseRun.Kind.LOCK && !run.name().contains(database))) {
+                Reports.inWork("changed-tenant", title, Map.of("function", title, "setting", "its database",
+                        "advice", "put " + database + " into the key, or create Leasehold's tables there"));
+            }
+        });
+    }
+
     private void noteSchema() {
         try {
             schema.note();
@@ -207,6 +227,8 @@ final class DatabaseAttempt {
 
     /** A repeat must not commit again what an aspect writes before the method. Spring's rollback would fail a job. */
     private void undoAdvice(Savepoint start) throws SQLException {
+        // Entities that are still unflushed would be written by the commit.
+        bound.flush();
         if (start == null) {
             bound.connection().rollback();
         } else {

@@ -44,6 +44,10 @@ final class DatabaseRun {
         return title;
     }
 
+    String name() {
+        return work.lease().name();
+    }
+
     Kind kind() {
         return kind;
     }

@@ -9,7 +9,7 @@ import org.springframework.aop.support.DefaultPointcutAdvisor;
 import org.springframework.beans.factory.config.SmartInstantiationAwareBeanPostProcessor;
 
 /**
- * Lets work with {@code db} use its connection only after all aspects have run, because one may choose the tenant. No
+ * Lets work with {@code db} see its connection after all aspects have run, because one may choose the tenant. No
  * order is lower than that of an aspect without {@code @Order}, so this appends its advisor to each finished proxy.
  */
 final class InnermostAdvice implements SmartInstantiationAwareBeanPostProcessor {

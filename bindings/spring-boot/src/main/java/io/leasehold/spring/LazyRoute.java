@@ -37,15 +37,19 @@ final class LazyRoute {
         if (!isUnopened(bound.connection())) {
             return Optional.empty();
         }
-        DataSource source = bound.source().orElse(null);
-        while (source instanceof DelegatingDataSource wrapper) {
-            source = wrapper.getTargetDataSource();
-        }
+        DataSource source = targetOf(bound);
         if (!(source instanceof AbstractRoutingDataSource)) {
             return Optional.empty();
         }
         Reflected handler = new Reflected(Proxy.getInvocationHandler(bound.connection()));
         return Optional.of(new LazyRoute(title, handler, new Reflected(source)));
+    }
+
+    /** Returns whether a lazy connection may still go to any database. Only Spring Boot's pool is known not to. */
+    static boolean isUndecided(BoundConnection bound) {
+        DataSource source = targetOf(bound);
+        return isUnopened(bound.connection())
+                && (source == null || !source.getClass().getName().equals("com.zaxxer.hikari.HikariDataSource"));
     }
 
     /** Returns whether a connection is lazy, and has had no statement. Only its text shows that. */
@@ -55,7 +59,7 @@ final class LazyRoute {
 
     /** Runs the method. It may reset the tenant before it returns, so the check comes at its first statement. */
     Object watch(Body method) throws Throwable {
-        Object real = handler.field(TARGET);
+        Object real = handler.fieldOfSpring(TARGET);
         if (real != null) {
             handler.setField(TARGET, Proxy.newProxyInstance(LazyRoute.class.getClassLoader(),
                     new Class<?>[] {Connection.class}, (proxy, called, arguments) -> forward(real, called, arguments)));
@@ -69,6 +73,14 @@ final class LazyRoute {
                 handler.setField(TARGET, real);
             }
         }
+    }
+
+    private static DataSource targetOf(BoundConnection bound) {
+        DataSource source = bound.source().orElse(null);
+        while (source instanceof DelegatingDataSource wrapper) {
+            source = wrapper.getTargetDataSource();
+        }
+        return source;
     }
 
     private Object forward(Object real, Method called, Object[] arguments) throws Throwable {

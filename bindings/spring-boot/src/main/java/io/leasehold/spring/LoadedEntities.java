@@ -69,6 +69,10 @@ final class LoadedEntities {
         return entities.isEmpty() ? Optional.empty() : Optional.of(new LoadedEntities(session, entities));
     }
 
+    static boolean haveChanges(Object holder) {
+        return !(delegateOf((EntityManagerHolder) holder) instanceof SessionImplementor session) || session.isDirty();
+    }
+
     void watch() {
         entities.forEach(loaded -> suspect(loaded, "only a lock with db = true refreshes entities"));
     }

@@ -71,6 +71,11 @@ final class LoadedObjects implements SpringScope.LoadedData {
         return !bound(JPA).isEmpty();
     }
 
+    /** Returns whether an entity manager of this thread may have changes that it has not flushed. */
+    static boolean haveChanges() {
+        return bound(JPA).stream().anyMatch(holder -> HIBERNATE == null || LoadedEntities.haveChanges(holder));
+    }
+
     @Override
     public void check() {
         // Without a transaction around the method, its writes are committed by now.

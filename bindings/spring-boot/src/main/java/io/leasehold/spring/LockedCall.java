@@ -113,7 +113,9 @@ final class LockedCall {
         if (SpringScope.isWorking() && request.use().access() == Access.EXCLUSIVE) {
             caller.onJoin(() -> SpringScope.begin(request.lock(), lease));
         } else if (Transactions.isOpen()) {
-            caller.onJoin(this::reportIfUnfenced);
+            if (!isBorrowed(lease)) {
+                caller.onJoin(this::reportIfUnfenced);
+            }
         } else if (request.use().db().isEmpty()) {
             SpringScope.begin(request.lock(), lease);
         }
@@ -174,9 +176,15 @@ final class LockedCall {
     }
 
     private void noteNewLease(Lease lease) {
-        if (request.use().access() != Access.PERMIT) {
+        if (request.use().access() != Access.PERMIT && !isBorrowed(lease)) {
             MethodCall.of(invocation).noteNewLock(request.use().title(), lease);
         }
+    }
+
+    /** Returns whether a lock without {@code db} has got a lease that its transaction has kept, and so adds nothing. */
+    private boolean isBorrowed(Lease lease) {
+        List<Lease> parts = SpringWork.partsOf(lease);
+        return request.use().db().isEmpty() && parts.size() == 1 && parts.get(0) != lease;
     }
 
     private List<DatabaseRun> databaseRuns(Holding holding, boolean isNew) {

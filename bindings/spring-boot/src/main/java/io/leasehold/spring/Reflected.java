@@ -1,7 +1,9 @@
 package io.leasehold.spring;
 
+import io.leasehold.Mistakes.Moment;
 import java.lang.reflect.Field;
 import java.lang.reflect.Method;
+import java.util.Map;
 import org.springframework.util.Assert;
 import org.springframework.util.ReflectionUtils;
 
@@ -29,6 +31,17 @@ final class Reflected {
         }
         ReflectionUtils.makeAccessible(field);
         return ReflectionUtils.getField(field, target);
+    }
+
+    /** Like {@link #field}, for a field that a check relies on and that is never {@code null}. It warns otherwise. */
+    Object fieldOfSpring(String name) {
+        Object value = field(name);
+        if (value == null) {
+            String hook = "field " + name + " in " + target.getClass().getName();
+            Reports.ofTransaction(
+                    "missing-hook", Moment.AFTER, false, hook, Map.of("framework", "Spring", "hook", hook));
+        }
+        return value;
     }
 
     /** Sets a field that {@link #field} has found. */

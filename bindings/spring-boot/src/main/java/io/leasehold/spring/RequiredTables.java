@@ -9,7 +9,6 @@ import java.util.concurrent.ConcurrentHashMap;
 import javax.sql.DataSource;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.ListableBeanFactory;
-import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 
 /**
@@ -41,7 +40,7 @@ final class RequiredTables {
         }
         DataSource source = beans.getBean(DataSource.class);
         try {
-            if (isRouted(source) || isInAnySchema(source, table)) {
+            if (source.isWrapperFor(AbstractRoutingDataSource.class) || isInAnySchema(source, table)) {
                 found.add(table);
             } else {
                 SpringWork.probe(source, isForCalls);
@@ -49,11 +48,6 @@ final class RequiredTables {
         } catch (SQLException outage) {
             LogFactory.getLog(RequiredTables.class).debug("the database has a health check of its own", outage);
         }
-    }
-
-    private static boolean isRouted(DataSource source) {
-        return source instanceof AbstractRoutingDataSource
-                || source instanceof DelegatingDataSource wrapper && isRouted(wrapper.getTargetDataSource());
     }
 
     private static boolean isInAnySchema(DataSource source, String table) throws SQLException {

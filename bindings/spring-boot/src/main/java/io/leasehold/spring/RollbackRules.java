@@ -8,6 +8,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import org.springframework.objenesis.SpringObjenesis;
+import org.springframework.transaction.interceptor.DelegatingTransactionAttribute;
 import org.springframework.transaction.interceptor.NoRollbackRuleAttribute;
 import org.springframework.transaction.interceptor.RollbackRuleAttribute;
 import org.springframework.transaction.interceptor.RuleBasedTransactionAttribute;
@@ -28,8 +29,11 @@ final class RollbackRules {
         static TransactionAttribute attribute() {
             TransactionAttribute current = currentTransactionInfo().getTransactionAttribute();
             // Spring wraps the declaration to give the transaction a name, which hides its rules.
-            return new Reflected(current).field("targetAttribute") instanceof TransactionAttribute declared
-                    ? declared : current;
+            if (current instanceof DelegatingTransactionAttribute
+                    && new Reflected(current).fieldOfSpring("targetAttribute") instanceof TransactionAttribute named) {
+                return named;
+            }
+            return current;
         }
     }
 

@@ -5,9 +5,15 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.leasehold.ConfigException;
 import io.leasehold.support.Ledger;
+import jakarta.persistence.Entity;
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.EntityManagerFactory;
+import jakarta.persistence.Id;
 import java.io.IOException;
 import java.sql.Connection;
+import java.sql.SQLException;
 import java.util.Map;
+import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicInteger;
 import javax.sql.DataSource;
@@ -18,11 +24,14 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
+import org.springframework.orm.jpa.SharedEntityManagerCreator;
+import org.springframework.orm.jpa.persistenceunit.PersistenceManagedTypes;
 import org.springframework.transaction.annotation.Transactional;
 
 /** Work with {@code db} inside an aspect without an order, which may choose the tenant. */
@@ -42,6 +51,17 @@ class AspectTest extends WithLedger {
         public String pay(int id, Callable<String> work) throws Exception {
             return work.call();
         }
+
+        @Idempotent(value = "'pay-as:' + #key", db = true)
+        public String payAs(String key, Callable<String> work) throws Exception {
+            return work.call();
+        }
+    }
+
+    @Entity(name = "fee")
+    public static class Fee {
+        @Id
+        public UUID id = UUID.randomUUID();
     }
 
     @FunctionalInterface
@@ -53,14 +73,20 @@ class AspectTest extends WithLedger {
     static class Advice {
         Wrapper wrapper = ProceedingJoinPoint::proceed;
 
-        @Around("execution(* pay(..))")
+        @Around("execution(* pay*(..))")
         public Object around(ProceedingJoinPoint call) throws Throwable {
             return wrapper.around(call);
         }
     }
 
     private void withBank(String kind, Check check) throws Exception {
-        run(kind, application(Jdbc.class, Bank.class, Advice.class).withAllowCircularReferences(true), () -> {
+        withBank(kind, false, check);
+    }
+
+    private void withBank(String kind, boolean isStrict, Check check) throws Exception {
+        ApplicationContextRunner application = application(Jdbc.class, Bank.class, Advice.class)
+                .withAllowCircularReferences(true).withPropertyValues("leasehold.strict=" + isStrict);
+        run(kind, application, () -> {
             bank = context.getBean(Bank.class);
             advice = context.getBean(Advice.class);
             check.run();
@@ -139,6 +165,145 @@ class AspectTest extends WithLedger {
                 assertThat(ledger.effects()).isEqualTo(1);
                 assertThat(second.effects()).isEqualTo(1);
             });
+        }
+    }
+
+    private Wrapper inSchema(String schema) {
+        return call -> {
+            Connection connection = DataSourceUtils.getConnection(pool);
+            String before = connection.getSchema();
+            connection.setSchema(schema);
+            try {
+                return call.proceed();
+            } finally {
+                connection.setSchema(before);
+            }
+        };
+    }
+
+    @Test
+    void aSchemaWithoutTablesKeepsItsKeysInTheDefaultSchema() throws Exception {
+        try (Ledger second = new Ledger("postgres"); Connection ofSecond = second.source().getConnection();
+                Ledger withTables = new Ledger("postgres")) {
+            second.execute("DROP TABLE leasehold_done, leasehold_fence");
+            String schema = ofSecond.getSchema();
+            withBank("postgres", true, () -> {
+                String old = bank.payAs(schema + ":1", () -> "booked earlier");
+                advice.wrapper = inSchema(schema);
+                assertThat(bank.payAs(schema + ":1", this::book)).isEqualTo(old);
+                assertThat(bank.payAs(schema + ":2", this::book)).isEqualTo(bank.payAs(schema + ":2", this::book));
+                assertThat(second.effects()).isEqualTo(1);
+                assertThat(ledger.effects() + withTables.effects()).isZero();
+                assertThatThrownBy(() -> bank.payAs("3", this::book)).hasMessageContaining("LH0570");
+            });
+        }
+    }
+
+    @Test
+    void oneTableForTwoSchemasIsReportedUnlessTheKeysNameThem() throws Exception {
+        try (Ledger first = new Ledger("postgres"); Ledger second = new Ledger("postgres")) {
+            first.execute("DROP TABLE leasehold_done, leasehold_fence");
+            second.execute("DROP TABLE leasehold_done, leasehold_fence");
+            withBank("postgres", true, () -> {
+                payInSchemaOf(first, schemaOf(first) + ":1");
+                payInSchemaOf(second, schemaOf(second) + ":1");
+                payInSchemaOf(first, "1");
+                assertThatThrownBy(() -> payInSchemaOf(second, "1")).hasMessageContaining("LH0507");
+                assertThat(second.effects()).isEqualTo(1);
+            });
+        }
+    }
+
+    private void payInSchemaOf(Ledger owner, String key) {
+        inTransaction(true, () -> {
+            new JdbcTemplate(pool).execute("SET LOCAL search_path = " + schemaOf(owner) + ", " + schemaOf(ledger));
+            bank.payAs(key, this::book);
+        });
+    }
+
+    private static String schemaOf(Ledger owner) throws SQLException {
+        try (Connection connection = owner.source().getConnection()) {
+            return connection.getSchema();
+        }
+    }
+
+    /** On PostgreSQL, the schema of any other test would count as a tenant's. */
+    @ParameterizedTest
+    @ValueSource(strings = {"mysql", "mariadb", "sqlite"})
+    void withoutTenantsNoAspectRunsForARepeat(String kind) throws Exception {
+        withBank(kind, () -> {
+            String receipt = bank.pay(1, this::book);
+            advice.wrapper = call -> {
+                throw new IllegalStateException("the invoice is paid already");
+            };
+            assertThat(bank.pay(1, this::book)).isEqualTo(receipt);
+            inTransaction(true, () -> assertThat(bank.pay(1, this::book)).isEqualTo(receipt));
+            assertThat(ledger.effects()).isEqualTo(1);
+        });
+    }
+
+    /** The tests' user has only one database with tables. */
+    @Test
+    void aDatabaseWithoutTablesKeepsItsKeysInTheDefaultOne(CapturedOutput output) throws Exception {
+        withBank("mysql", () -> {
+            String old = bank.payAs("1", this::book);
+            advice.wrapper = call -> {
+                Connection connection = DataSourceUtils.getConnection(pool);
+                String before = connection.getCatalog();
+                connection.setCatalog("information_schema");
+                try {
+                    return call.proceed();
+                } finally {
+                    connection.setCatalog(before);
+                }
+            };
+            assertThat(bank.payAs("1", () -> "again")).isEqualTo(old);
+            bank.payAs("information_schema:2", () -> "paid");
+            assertThat(bank.payAs("information_schema:2", () -> "again")).isEqualTo("paid");
+            assertThat(output).doesNotContain("LH0570");
+            assertThat(bank.payAs("3", () -> "paid")).isEqualTo("paid");
+            assertThat(output).contains("LH0570");
+        });
+    }
+
+    @Test
+    void aCallWithAnAspectStartsNoSnapshot() throws Exception {
+        withBank("mysql", () -> bank.payAs("1", () -> {
+            ledger.execute("INSERT INTO effects VALUES (1)");
+            assertThat(new JdbcTemplate(pool).queryForList("SELECT n FROM effects")).hasSize(1);
+            return "paid";
+        }));
+    }
+
+    @Test
+    void aRepeatUndoesTheEntitiesOfAnAspectAndNeverThoseOfItsCaller() throws Exception {
+        try (Ledger withTables = new Ledger("postgres")) {
+            run("postgres", application(Jpa.class, Bank.class, Advice.class).withAllowCircularReferences(true)
+                    .withBean(PersistenceManagedTypes.class, () -> PersistenceManagedTypes.of(Fee.class.getName())),
+                    () -> {
+                        bank = context.getBean(Bank.class);
+                        advice = context.getBean(Advice.class);
+                        EntityManager entities = SharedEntityManagerCreator
+                                .createSharedEntityManager(context.getBean(EntityManagerFactory.class));
+                        advice.wrapper = call -> {
+                            entities.persist(new Fee());
+                            return call.proceed();
+                        };
+                        String receipt = bank.pay(1, this::book);
+                        assertThat(bank.pay(1, this::book)).isEqualTo(receipt);
+                        assertThat(new JdbcTemplate(pool).queryForList("SELECT id FROM fee")).hasSize(1);
+
+                        advice.wrapper = call -> {
+                            entities.createQuery("FROM fee", Fee.class).getResultList();
+                            return call.proceed();
+                        };
+                        inTransaction(true, () -> {
+                            entities.persist(new Fee());
+                            assertThat(bank.pay(1, this::book)).isEqualTo(receipt);
+                        });
+                        assertThat(new JdbcTemplate(pool).queryForList("SELECT id FROM fee")).hasSize(2);
+                        assertThat(withTables.effects()).isZero();
+                    });
         }
     }
 

@@ -9,11 +9,16 @@ import io.leasehold.Lease;
 import io.leasehold.LeaseLock;
 import io.leasehold.LeaseLostException;
 import io.leasehold.Leasehold;
+import io.leasehold.TimedOutException;
+import io.leasehold.support.Await;
 import io.leasehold.support.Ledger;
 import java.io.IOException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Future;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
@@ -165,6 +170,31 @@ class NestedWorkTest extends WithLedger {
                 bank.payAlone(1, this::book);
             })).isInstanceOf(ConfigException.class).hasMessageContaining("would wait for itself");
             assertThat(ledger.effects()).isZero();
+        });
+    }
+
+    /** MySQL locks each row that is read here. The holder waits for the row, and the reader for the lease. */
+    @Test
+    void aDeadlockOfARowLockAndALeaseEndsWithATimeout() throws Exception {
+        run("mysql", application(Jdbc.class, Bank.class).withPropertyValues("leasehold.wait-for=1s"), () -> {
+            bank = context.getBean(Bank.class);
+            ledger.execute("INSERT INTO effects VALUES (0)");
+            JdbcTemplate jdbc = new JdbcTemplate(pool);
+            Callable<String> deposit = () -> "rows: " + jdbc.update("UPDATE effects SET n = n + 1");
+            CountDownLatch isHeld = new CountDownLatch(1);
+            List<Future<String>> holder = new ArrayList<>();
+            transaction.setIsolationLevel(TransactionDefinition.ISOLATION_SERIALIZABLE);
+            assertThatThrownBy(() -> inTransaction(true, () -> {
+                jdbc.queryForList("SELECT n FROM effects");
+                holder.add(Await.inThread(() -> bank.fenced(() -> {
+                    isHeld.countDown();
+                    return deposit.call();
+                })));
+                isHeld.await();
+                bank.fenced(deposit);
+            })).isInstanceOf(TimedOutException.class);
+            assertThat(holder.get(0).get()).isEqualTo("rows: 1");
+            assertThat(jdbc.queryForObject("SELECT n FROM effects", Integer.class)).isEqualTo(1);
         });
     }
 

@@ -6,6 +6,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import io.leasehold.Fence;
 import io.leasehold.Lease;
 import io.leasehold.Leasehold;
+import io.leasehold.ReentrantLeaseLock;
 import io.leasehold.support.Await;
 import io.leasehold.support.Child;
 import jakarta.persistence.CascadeType;
@@ -297,6 +298,21 @@ class OldDataTest extends WithLedger {
                 });
             });
             assertThat(cents()).isEqualTo(10);
+        });
+    }
+
+    @Test
+    void aLockThatTheTransactionKeepsIsNotNew() throws Exception {
+        withPurses("postgres", true, () -> {
+            inTransaction(true, () -> {
+                teller.locked(1, this::deposit);
+                teller.lockedWithoutDb(1, this::deposit);
+                ReentrantLeaseLock again = context.getBean(Leasehold.class).lock("purse:1").reentrant();
+                assertThat(again.tryLock()).isTrue();
+                again.unlock();
+                assertThat(other.lock("purse:1").tryAcquire()).isEmpty();
+            });
+            assertThat(cents()).isEqualTo(20);
         });
     }
 

@@ -3,6 +3,7 @@ package io.leasehold.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import com.zaxxer.hikari.HikariDataSource;
 import io.leasehold.ConfigException;
 import io.leasehold.FingerprintMismatchException;
 import io.leasehold.Leasehold;
@@ -128,6 +129,12 @@ class StrictTest extends WithLedger {
         }
     }
 
+    static class Detached {
+        final Iterable<String> lazy = () -> {
+            throw new IllegalStateException("no session");
+        };
+    }
+
     private ApplicationContextRunner strict(Class<?>... beans) {
         return application(beans).withPropertyValues("leasehold.strict=true");
     }
@@ -224,6 +231,27 @@ class StrictTest extends WithLedger {
     }
 
     @Test
+    void aReadOnlyPoolIsAccepted() throws Exception {
+        try (HikariDataSource replica = new HikariDataSource()) {
+            withBank(() -> {
+                replica.setDataSource(ledger.source());
+                replica.setReadOnly(true);
+                Callable<String> read = () -> new JdbcTemplate(replica).queryForObject("SELECT 'read'", String.class);
+                assertThat(bank.pay(1, read)).isEqualTo("read");
+                String ofCall = context.getBean(Leasehold.class).idempotent("b").in(pool)
+                        .run((lease, connection) -> read.call());
+                assertThat(ofCall).isEqualTo("read");
+            });
+        }
+    }
+
+    @Test
+    void aMissingFieldOfSpringIsOnlyAWarning(CapturedOutput output) {
+        assertThat(new Reflected("a text").fieldOfSpring("renamed")).isNull();
+        assertThat(output).contains("LH0576", "renamed");
+    }
+
+    @Test
     void aFingerprintHasTheFieldsOfAnObjectWithoutAText() throws Exception {
         strict(Bank.class).run(started -> {
             Bank shop = started.getBean(Bank.class);
@@ -232,6 +260,7 @@ class StrictTest extends WithLedger {
             assertThatThrownBy(() -> shop.order(1, new Order(new Card("1111"))))
                     .isInstanceOf(FingerprintMismatchException.class);
             assertRefused("LH0508", () -> shop.order(2, new Order(new Object())));
+            assertRefused("LH0508", () -> shop.order(2, new Order(new Detached())));
         });
         // Stored fingerprints have this text.
         NameExpression expression =
