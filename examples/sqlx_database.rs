@@ -1,9 +1,12 @@
 //! Lets `run_in` use a pool of `sqlx`. Copy it into your program. For PostgreSQL, replace the `MySql` types and dialect.
+//!
+//! Add `sqlx-core` to your dependencies, in the version of `sqlx`.
 
 use leasehold::db::{Database, Dialect, Failure, Reply, Statement, StatementKind};
-use sqlx::mysql::{MySqlDatabaseError, MySqlRow};
+use sqlx::mysql::{MySqlDatabaseError, MySqlRow, MySqlTransactionManager};
 use sqlx::pool::PoolConnection;
-use sqlx::{AssertSqlSafe, MySql, MySqlConnection, MySqlPool, Row as _};
+use sqlx::{AssertSqlSafe, Connection as _, MySql, MySqlConnection, MySqlPool, Row as _};
+use sqlx_core::transaction::TransactionManager as _;
 
 /// Borrows a connection for one call at a time.
 #[derive(Debug)]
@@ -18,7 +21,7 @@ impl SqlxDatabase {
         Self { pool, connection: None }
     }
 
-    /// Returns the connection on which the work's transaction is open.
+    /// Returns the connection on which the work's transaction is open. Its `begin` makes a savepoint.
     pub async fn connection(&mut self) -> sqlx::Result<&mut MySqlConnection> {
         let connection = match self.connection.take() {
             Some(connection) => connection,
@@ -26,6 +29,20 @@ impl SqlxDatabase {
         };
         Ok(self.connection.insert(connection))
     }
+}
+
+/// Begins or ends the transaction through sqlx, and returns false for any other statement.
+///
+/// sqlx must know of the transaction. Otherwise its `begin` in the work would send `BEGIN`, at which MySQL commits.
+async fn control(connection: &mut MySqlConnection, statement: &Statement) -> sqlx::Result<bool> {
+    match (statement.kind, MySqlTransactionManager::get_transaction_depth(connection)) {
+        _ if statement.sql.contains("SAVEPOINT") => return Ok(false),
+        (StatementKind::Begin, 0) => MySqlTransactionManager::begin(connection, None).await?,
+        (StatementKind::Commit, 1) => MySqlTransactionManager::commit(connection).await?,
+        (StatementKind::Rollback, 1) => MySqlTransactionManager::rollback(connection).await?,
+        _ => return Ok(false),
+    }
+    Ok(true)
 }
 
 impl Database for SqlxDatabase {
@@ -37,6 +54,9 @@ impl Database for SqlxDatabase {
 
     async fn execute(&mut self, statement: &Statement) -> sqlx::Result<Reply> {
         let connection = self.connection().await?;
+        if control(connection, statement).await? {
+            return Ok(Reply::Changed(0));
+        }
         let sql = AssertSqlSafe(statement.sql.clone());
         if statement.params.is_empty() && statement.kind != StatementKind::Query {
             return Ok(Reply::Changed(sqlx::raw_sql(sql).execute(connection).await?.rows_affected()));
@@ -58,7 +78,9 @@ impl Database for SqlxDatabase {
     }
 
     fn release(&mut self, is_clean: bool) {
-        if let Some(connection) = self.connection.take().filter(|_| !is_clean) {
+        if let Some(connection) = self.connection.take()
+            && (!is_clean || connection.is_in_transaction())
+        {
             drop(connection.detach());
         }
     }

@@ -8,8 +8,8 @@ use leasehold::{Code, Error, Lease, Leasehold};
 use leasehold_examples::sqlx_database::SqlxDatabase;
 use leasehold_testbed::servers::mysql::{Flavor, Mysqld, url};
 use leasehold_testbed::servers::or_skip;
-use sqlx::MySqlPool;
 use sqlx::mysql::MySqlPoolOptions;
+use sqlx::{Connection as _, MySqlPool};
 
 fn strict_client() -> Leasehold {
     Leasehold::builder().strict(true).memory()
@@ -76,6 +76,31 @@ async fn payment_is_booked_once_and_its_connection_is_left_as_it_was() {
     Box::pin(inner_locks_lose_no_debit(&url(&server))).await;
     Box::pin(row_lock_loses_no_debit(&url(&server))).await;
     Box::pin(early_read_ignores_an_open_transaction(&url(&server))).await;
+    Box::pin(begin_in_the_work_makes_a_savepoint(&pool)).await;
+}
+
+/// The pool has one connection, so each call also shows that the one before has left sqlx without a transaction.
+async fn begin_in_the_work_makes_a_savepoint(pool: &MySqlPool) {
+    let payments = "SELECT COUNT(*) FROM payment";
+    for (inner_commits, succeeds, booked) in
+        [(true, false, 0), (false, false, 0), (true, true, 2), (false, true, 1)]
+    {
+        let before = number(pool, payments).await;
+        let work = async |_: &Lease, db: &mut SqlxDatabase| {
+            book(db).await?;
+            let mut inner = db.connection().await?.begin().await?;
+            sqlx::query("INSERT INTO payment () VALUES ()").execute(&mut *inner).await?;
+            if inner_commits {
+                inner.commit().await?;
+            }
+            if succeeds { Ok(()) } else { Err(sqlx::Error::RowNotFound) }
+        };
+        let call = strict_client().idempotent(format!("begin:{inner_commits}:{succeeds}"));
+        let paid = call.run_in(&mut SqlxDatabase::new(pool.clone()), work).await.unwrap();
+        assert_eq!(paid.is_ok(), succeeds, "{paid:?}");
+        assert_eq!(number(pool, payments).await, before + booked);
+        assert!(!pool.acquire().await.unwrap().is_in_transaction());
+    }
 }
 
 async fn debit(db: &mut SqlxDatabase) -> sqlx::Result<()> {

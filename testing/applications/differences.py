@@ -122,16 +122,6 @@ DIFFERENCES = [
         lambda shape, _: shape.work == "commit and exception",
         is_after_commit=True,
     ),
-    *(
-        Difference(
-            "sqlx does not know of the work's transaction, so its `begin` sends `BEGIN`, at which MySQL commits.",
-            code,
-            lambda shape, _: shape.option("sqlx transaction") is not None,
-            excuses=("rows", "value", "error"),
-            is_after_commit=True,
-        )
-        for code in ("LH0567", "LH0568")
-    ),
     Difference(
         "Spring keeps a lock without `db` for its caller's transaction, and cannot refresh what that has read.",
         "LH0543",

@@ -33,15 +33,13 @@ HABITS = [
         lambda shape: shape.work == "unflushed",
         last=[step("duplicate", account="{account}")],
     ),
-    # Its early commit would hide what any other habit does.
     *(
         Habit(
             "sqlx transaction",
             ending,
             RUST,
-            lambda shape: shape.database in ("mysql", "mariadb") and not shape.habits,
+            lambda shape: shape.database in ("mysql", "mariadb"),
             last=[step("note_in_driver_transaction", name="{receipt}-sqlx", commits=ending == "committed")],
-            only_alone=True,
         )
         for ending in ("committed", "dropped")
     ),

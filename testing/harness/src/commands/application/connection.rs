@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use leasehold::db::Failure;
-use sqlx::mysql::{MySqlConnectOptions, MySqlDatabaseError, MySqlRow};
+use leasehold::db::{Failure, Statement, StatementKind};
+use sqlx::mysql::{MySqlConnectOptions, MySqlDatabaseError, MySqlRow, MySqlTransactionManager};
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, MySqlConnection, Row as _};
+use sqlx_core::transaction::TransactionManager as _;
 use tokio::task::block_in_place;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
@@ -85,6 +86,20 @@ impl Connection {
             Self::Postgres(_) | Self::Sqlite(_) => drop(self.change("BEGIN", &[]).await?),
         }
         Ok(())
+    }
+
+    /// Begins or ends Leasehold's transaction through sqlx, as the manual's `SqlxDatabase` does. Returns false for any other
+    /// statement or driver.
+    pub(super) async fn control(&mut self, statement: &Statement) -> sqlx::Result<bool> {
+        let Self::MySql(connection) = self else { return Ok(false) };
+        match (statement.kind, MySqlTransactionManager::get_transaction_depth(connection)) {
+            _ if statement.sql.contains("SAVEPOINT") => return Ok(false),
+            (StatementKind::Begin, 0) => MySqlTransactionManager::begin(connection, None).await?,
+            (StatementKind::Commit, 1) => MySqlTransactionManager::commit(connection).await?,
+            (StatementKind::Rollback, 1) => MySqlTransactionManager::rollback(connection).await?,
+            _ => return Ok(false),
+        }
+        Ok(true)
     }
 
     /// Runs a statement in sqlx's own `Transaction`, and then commits or drops that.

@@ -129,7 +129,9 @@ impl Database for PooledDatabase {
 
     async fn execute(&mut self, statement: &Statement) -> Result<Reply, DriverError> {
         let connection = self.connection().await?;
-        if statement.kind == StatementKind::Query {
+        if connection.control(statement).await? {
+            Ok(Reply::Changed(0))
+        } else if statement.kind == StatementKind::Query {
             connection.query(&statement.sql, &statement.params).await.map(Reply::Rows)
         } else {
             connection.change(&statement.sql, &statement.params).await.map(Reply::Changed)
