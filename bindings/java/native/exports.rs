@@ -103,6 +103,7 @@ export! {
     Java_io_leasehold_Native_strictByDefault => mistakes::strict_by_default,
     Java_io_leasehold_Native_isForever => parse::is_forever,
     Java_io_leasehold_Native_newTransaction => db::new,
+    Java_io_leasehold_Native_nestTransaction => db::nest,
     Java_io_leasehold_Native_newSweep => db::new_sweep,
     Java_io_leasehold_Native_startPhase => db::start,
     Java_io_leasehold_Native_resumePhase => db::resume,

@@ -36,6 +36,17 @@ pub fn new(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().number(TRANSACTIONS.add(transaction)).duration(idle_limit))
 }
 
+/// Takes a list of the transactions in whose work this one begins.
+pub fn nest(transaction: Handle, mut request: Request<'_>) -> Result<Reply> {
+    get(transaction)?.nest_in(&read_open(&mut request));
+    Ok(Reply::done())
+}
+
+/// Reads a list of transactions, and leaves out those that have been freed.
+pub(crate) fn read_open(request: &mut Request<'_>) -> Vec<Transaction> {
+    (0..request.number()).filter_map(|_| get(request.number()).ok()).collect()
+}
+
 /// Replies with the handle of a sweep.
 pub fn new_sweep(_: Handle, mut request: Request<'_>) -> Result<Reply> {
     let sweep = Transaction::sweep(db::dialect(&request.text())?, db::placeholders(&request.text())?);

@@ -27,8 +27,7 @@ pub fn report(_: Handle, mut request: Request<'_>) -> Result<Reply> {
     let moment = request.text();
     let Some(moment) = Moment::find(&moment) else { unreachable!("there is no moment {moment}") };
     let is_strict = request.flag();
-    // A transaction that has been freed has ended.
-    let transactions: Vec<_> = (0..request.number()).filter_map(|_| db::get(request.number()).ok()).collect();
+    let transactions = db::read_open(&mut request);
     let vetoes: Vec<_> = transactions.iter().map(Transaction::veto).collect();
     let worker = Worker::current();
     let place = place.as_deref().map(|place| worker.warned.place(place));

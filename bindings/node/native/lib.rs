@@ -71,6 +71,7 @@ const OPERATIONS: &[(&str, Operation)] = &[
     ("stopListeningToLog", log::stop_listening),
     ("takeLogRecords", log::take_records),
     ("newTransaction", db::new),
+    ("nestTransaction", db::nest),
     ("newSweep", db::new_sweep),
     ("startPhase", db::start),
     ("resumePhase", db::resume),

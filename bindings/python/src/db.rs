@@ -146,6 +146,16 @@ impl Transaction {
         }
     }
 
+    /// Takes the transactions in whose work this one begins.
+    #[expect(clippy::needless_pass_by_value, reason = "PyO3 passes what it has converted by value")]
+    fn nest_in(&self, py: Python<'_>, outer: Vec<PyRef<'_, Self>>) {
+        // A forked child has no part in its parent's transactions.
+        let outer: Vec<_> = outer.iter().filter_map(|transaction| transaction.get(py).ok()).collect();
+        if let Ok(transaction) = self.get(py) {
+            transaction.nest_in(&outer);
+        }
+    }
+
     /// Returns a table that a statement of this transaction writes, if the work has read it on another connection.
     fn note_statement(&self, py: Python<'_>, sql: &Bound<'_, PyString>, is_own: bool) -> Option<String> {
         self.get(py).ok()?.note_statement(&sql.to_string_lossy(), is_own)

@@ -162,6 +162,23 @@ async def test_a_result_that_cannot_be_replayed_rolls_back(way, result):
     assert way.server.sql("SELECT * FROM leasehold_done") == way.server.sql("SELECT * FROM effects") == []
 
 
+@with_db
+async def test_the_result_of_an_inner_call_stops_the_outer_commit_although_its_error_is_caught(way):
+    client = way.client("memory:", strict=True)
+
+    async def too_large(lease):
+        return "x" * 70_000
+
+    async def work(lease):
+        await way.execute(EFFECT)
+        with raises("LH0522"):
+            await way.perform(client.idempotent("inner", db=way.db), too_large)
+
+    with raises("LH0522"):
+        await way.perform(client.idempotent("outer", db=way.db), work)
+    assert way.server.sql("SELECT * FROM leasehold_done") == way.server.sql("SELECT * FROM effects") == []
+
+
 @pytest.mark.parametrize("is_in_work_with_db", [False, True])
 @on("driver-sqlite", "asyncpg-postgres")
 async def test_without_db_such_a_result_marks_its_key_and_warns(way, caplog, is_in_work_with_db):

@@ -29,7 +29,10 @@ class RunningWork:
     def begin(self, transaction: _native.Transaction | None = None) -> None:
         """Makes it the innermost work of the current context."""
         self.transaction = transaction
-        _running.set(tuple(map(weakref.ref, [*_still_running(), self])))
+        running = _still_running()
+        if running and transaction is not None:
+            transaction.nest_in([work.transaction for work in running if work.transaction is not None])
+        _running.set(tuple(map(weakref.ref, [*running, self])))
 
     def end(self, *_: object) -> None:
         """Ends it, in every context."""

@@ -58,7 +58,7 @@ pub enum Phase {
     /// After a joined transaction has rolled back.
     RolledBack,
     /// After a statement of the caller has failed in a joined transaction. It runs no statement and never fails, and ends with
-    /// a note if the idle limit is the cause.
+    /// a note if the idle limit is the cause. Before `Abort`, it takes the failure of the work's last statement.
     Diagnose(Failure),
     /// When the binding has found the transaction idle for its [limit](Transaction::idle_limit), and is about to end it. It runs
     /// no statement, and fails with the error for the work.
@@ -352,6 +352,11 @@ impl Transaction {
     #[must_use]
     pub fn veto(&self) -> &CommitVeto {
         &self.0.kept.veto
+    }
+
+    /// Notes the transactions in whose work this one begins. A mistake that a phase finds then stops their commits too.
+    pub fn nest_in(&self, outer: &[Self]) {
+        self.0.kept.nest_in(outer.iter().map(|transaction| transaction.0.kept.veto.clone()).collect());
     }
 
     /// Returns how long the transaction may be idle, if the database has such a limit.

@@ -10,7 +10,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
@@ -49,8 +49,8 @@ pub(crate) struct Kept {
     /// Views of the leases whose loss rolls the transaction back, by their address.
     watched: Mutex<BTreeMap<usize, Lease>>,
     pub(crate) veto: Arc<CommitVeto>,
-    /// Those of the `outer` transactions.
-    outer_vetoes: Vec<Arc<CommitVeto>>,
+    /// The vetoes of the transactions whose work this one is in.
+    outer_vetoes: OnceLock<Vec<Arc<CommitVeto>>>,
 }
 
 /// What a transaction shares with those inside its work.
@@ -86,24 +86,38 @@ fn next_id() -> u64 {
 
 impl Default for Kept {
     fn default() -> Self {
-        Self::new(Vec::new(), Vec::new(), Arc::default())
+        Self::new(Vec::new(), Arc::default())
     }
 }
 
 impl Kept {
-    fn new(outer: Vec<TransactionId>, outer_vetoes: Vec<Arc<CommitVeto>>, shared: Arc<Shared>) -> Self {
+    fn new(outer: Vec<TransactionId>, shared: Arc<Shared>) -> Self {
         let id = TransactionId(next_id());
-        Self { id, outer, shared, watched: Mutex::default(), veto: Arc::default(), outer_vetoes }
+        Self {
+            id,
+            outer,
+            shared,
+            watched: Mutex::default(),
+            veto: Arc::default(),
+            outer_vetoes: OnceLock::new(),
+        }
     }
 
     /// Prepares the leases of a transaction that begins in the future that is being polled.
     pub(crate) fn here() -> Arc<Self> {
         let Some(outer) = current() else { return Arc::default() };
-        Arc::new(Self::new(outer.around(), outer.vetoes().cloned().collect(), outer.shared.clone()))
+        let kept = Self::new(outer.around(), outer.shared.clone());
+        kept.nest_in(outer.vetoes().cloned().collect());
+        Arc::new(kept)
+    }
+
+    /// Lets the mistakes of the transaction also stop the commits of the work around it. Only the first call counts.
+    pub(crate) fn nest_in(&self, outer_vetoes: Vec<Arc<CommitVeto>>) {
+        drop(self.outer_vetoes.set(outer_vetoes));
     }
 
     fn vetoes(&self) -> impl Iterator<Item = &Arc<CommitVeto>> {
-        self.outer_vetoes.iter().chain([&self.veto])
+        self.outer_vetoes.get().into_iter().flatten().chain([&self.veto])
     }
 
     /// Returns the transactions that this one's work is in.
