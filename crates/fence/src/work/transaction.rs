@@ -52,6 +52,8 @@ pub struct Transaction {
     /// Whether the work has ended its transaction in a way that may have committed something, such as a rollback after which
     /// each statement commits by itself.
     may_have_committed: bool,
+    /// Whether the work has ended with an error at which the server rolls back, as MySQL does at a deadlock.
+    has_lost_conflict: bool,
     /// What had become of the transaction when the work ended, once that is known.
     fate: Option<Fate>,
     /// Who has last written one of our rows, on PostgreSQL.
@@ -81,6 +83,7 @@ impl Transaction {
             was_idle: false,
             repeats_part: false,
             may_have_committed: false,
+            has_lost_conflict: false,
             fate: None,
             writer: None,
             schema: None,
@@ -417,8 +420,16 @@ impl Transaction {
 
     /// Takes the failure of a statement that the caller has sent in its joined transaction. Returns the explanation, if the
     /// idle limit has probably ended that transaction. Our limit stays on it after the work has returned.
+    ///
+    /// Before [`abort`](Self::abort), it takes the failure of the work's last statement instead, and returns nothing. That
+    /// tells MySQL's rollback at a deadlock from one after which the work has gone on.
     pub fn diagnose(&mut self, failure: &Failure, dialect: Dialect, holder: &impl Holder) -> Option<Error> {
-        if self.note_failure(Some(Cause::of(failure, dialect)), dialect, holder) {
+        let cause = Cause::of(failure, dialect);
+        if self.is_begun {
+            self.has_lost_conflict = dialect == Dialect::MySql && cause == Cause::Conflict;
+            return None;
+        }
+        if self.note_failure(Some(cause), dialect, holder) {
             return Some(self.idle_error());
         }
         None
@@ -437,7 +448,7 @@ impl Transaction {
             return self.roll_back(session).await;
         }
         let fate = self.learn_fate(session).await.ok();
-        if fate == Some(Fate::RolledBack) {
+        if fate == Some(Fate::RolledBack) && !self.has_lost_conflict {
             self.may_have_committed = fate::is_autocommitting(session).await.unwrap_or(false);
         }
         self.roll_back(session).await;

@@ -28,6 +28,7 @@ async fn check_any_database(place: &Place, keys: &mut Keys) {
     endings::work_that_commits_and_fails_is_reported_to_it_and_its_retry(place, keys).await;
     endings::ordinary_failure_is_not_reported(place, keys).await;
     endings::statements_after_a_rollback_are_reported(place, keys).await;
+    endings::rollback_at_a_deadlock_is_not_reported(place, keys).await;
     verifying::work_is_verified_until_it_is_undone(place, keys).await;
     verifying::replay_of_uncommitted_work_is_undone_with_it(place, keys).await;
     verifying::lost_lease_stops_the_commit(place, keys).await;

@@ -26,3 +26,11 @@ def describe(error: BaseException) -> Failure:
     sqlstate = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
     number = first if isinstance(first, int) else getattr(error, "sqlite_errorcode", 0)
     return Failure(sqlstate if isinstance(sqlstate, str) else None, number, str(error))
+
+
+def mysql_number(error: BaseException) -> int:
+    """Returns the server's number if the exception has the form that MySQL's drivers raise, and otherwise zero."""
+    match error.args:
+        case (int(number), str(), *_) if 0 < number < 2**16:
+            return number
+    return 0

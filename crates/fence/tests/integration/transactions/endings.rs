@@ -1,6 +1,6 @@
 //! Work that ends or spoils its own transaction.
 
-use leasehold_fence::work::Dialect;
+use leasehold_fence::work::{Dialect, Failure};
 
 use super::call::{Call, Db, Keys, assert_refused, every_form};
 use crate::connection::Place;
@@ -117,6 +117,25 @@ pub(super) async fn statements_after_a_rollback_are_reported(place: &Place, keys
         call.write(db).await;
         let note = call.abort(db).await.unwrap();
         assert!(note.contains("may have committed by itself") && call.transaction.was_split(), "{note}");
+    }
+}
+
+pub(super) async fn rollback_at_a_deadlock_is_not_reported(place: &Place, keys: &mut Keys) {
+    const DEADLOCK: u32 = 1213;
+    const DUPLICATE_KEY: u32 = 1062;
+    if place.dialect() != Dialect::MySql {
+        return;
+    }
+    for (kind, is_joined) in every_form() {
+        for (ending, number, is_reported) in
+            [("ROLLBACK", DEADLOCK, false), ("ROLLBACK", DUPLICATE_KEY, true), ("COMMIT", DEADLOCK, true)]
+        {
+            let (mut call, mut db) = begin(place, keys, kind, is_joined).await;
+            db.run(ending).await;
+            let failure = Failure::new(None, number, String::new());
+            assert!(call.transaction.diagnose(&failure, Dialect::MySql, &call.leases).is_none());
+            assert_eq!(call.abort(&mut db).await.is_some(), is_reported, "{ending} {number}");
+        }
     }
 }
 
