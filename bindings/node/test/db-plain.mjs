@@ -2,12 +2,13 @@
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { randomUUID } from "node:crypto";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { Propagation, TransactionHost } from "@nestjs-cls/transactional";
 import { TransactionalAdapterPrisma } from "@nestjs-cls/transactional-adapter-prisma";
-import { fromPrisma } from "leasehold";
+import { fromPrisma, sweep } from "leasehold";
 import { ClsServiceManager } from "nestjs-cls";
 
 import { addEffect, fail, MISUSE, postgres, stepsOf, unexpected } from "./databases.mjs";
@@ -16,8 +17,45 @@ import { ORMS } from "./orms.mjs";
 import { clientOf, gate, isFree, strictClientOf, untilAborted, warningsOf } from "./support.mjs";
 
 const ITEMS = ["a", "b", "c"];
+const COMMITTED = /LH0567|committed by itself/;
+
+/** Lets two calls lock two rows in opposite order. Returns the log and the loser's error. */
+async function reportsOfDeadlock(database, client, db, query, around = (_, tx, work) => work(tx)) {
+  await database.sql("INSERT INTO leasehold_fence VALUES ('0', 1), ('1', 1)");
+  const locked = [gate(), gate()];
+  const lockRow = (tx, row) => query(tx, `SELECT token FROM leasehold_fence WHERE resource = '${row}' FOR UPDATE`);
+  const work = (own) => async (tx) => {
+    await lockRow(tx, own);
+    locked[own].open();
+    await locked[1 - own].passed;
+    await lockRow(tx, 1 - own);
+  };
+  // The name tells this test's log from that of the other databases.
+  const name = randomUUID();
+  const run = (own) => client.idempotent(`${name}:${own}`, { db }).run((lease, tx) => around(lease, tx, work(own)));
+  const errors = [];
+  const warnings = await warningsOf(() => Promise.all([0, 1].map((own) => run(own).catch((e) => errors.push(e)))));
+  assert.equal(errors.length, 1);
+  return [...warnings.filter((warning) => warning.includes(name)), errors[0].message].join();
+}
 
 export function testPlainDriver(open) {
+  test("the loser of a deadlock is not told that it may have committed", async (t) => {
+    const database = await open(t);
+    const query = (tx, sql) => tx.query(sql);
+    assert.doesNotMatch(await reportsOfDeadlock(database, clientOf(t), database.db, query), COMMITTED);
+  });
+
+  if (open !== postgres) {
+    test("a statement that was queued behind a deadlock is reported, because it commits by itself", async (t) => {
+      const database = await open(t);
+      const query = (tx, sql) => Promise.all([tx.query(sql), addEffect(tx)]);
+      assert.match(await reportsOfDeadlock(database, clientOf(t), database.db, query), COMMITTED);
+      // The winner has added two.
+      assert.equal((await stepsOf(database)).length, 3);
+    });
+  }
+
   test("statements and joined work that the work does not await commit with it", async (t) => {
     const database = await open(t);
     const client = strictClientOf(t);
@@ -29,6 +67,15 @@ export function testPlainDriver(open) {
       void client.job("job", { db: tx }).run((_, inner) => void addTwo(inner, 7));
     });
     assert.deepEqual(await stepsOf(database), [1, 2, 3, 4, 5, 6, 7, 8]);
+  });
+
+  test("a statement that a separate inner call does not await is no write of the work around it", async (t) => {
+    const database = await open(t);
+    const { db } = database;
+    const client = strictClientOf(t);
+    const addTwo = (_, tx) => void addEffect(tx, 1).then(() => addEffect(tx, 2));
+    await client.idempotent("pay", { db }).run(() => client.idempotent("inner", { db }).run(addTwo));
+    assert.deepEqual(await stepsOf(database), [1, 2]);
   });
 }
 
@@ -49,6 +96,12 @@ function testPlainOrm(open, name) {
     }
     const expected = ["a", "a1", "a2", "b", "b1", "b2", "c", "c1", "c2", "joined", "joined", "joined"];
     assert.deepEqual(await booked(), works.nested ? [...expected, "x", "y"] : expected);
+  });
+
+  test("the loser of a deadlock is not told that it may have committed", async (t) => {
+    const { db, sql, nest, client, database } = await openOrm(t, open, name);
+    const around = ({ name: key }, tx, work) => client.lock(`${key}:inner`, { db: tx }).run(() => nest(tx, work));
+    assert.doesNotMatch(await reportsOfDeadlock(database, client, db(), sql, around), COMMITTED);
   });
 
   test("work that has waited for a connection has its own caller's context", async (t) => {
@@ -83,7 +136,8 @@ async function openSequelize(t) {
   const [{ Sequelize, DataTypes, QueryTypes }, cls] = await Promise.all([import("sequelize"), import("cls-hooked")]);
   const database = await postgres(t);
   const { connectionString, options } = database.settings.login;
-  Sequelize.useCLS(cls.createNamespace("test"));
+  const namespace = cls.createNamespace("test");
+  Sequelize.useCLS(namespace);
   const orm = new Sequelize(connectionString, { dialectOptions: { options }, logging: false });
   t.after(() => orm.close());
   t.after(() => cls.destroyNamespace("test"));
@@ -97,7 +151,7 @@ async function openSequelize(t) {
       return (await orm.query(sql, { transaction, bind: params, type })) ?? 0;
     },
   };
-  return { database, db, Effect: orm.define("effects", columns, { timestamps: false }) };
+  return { database, db, namespace, Effect: orm.define("effects", columns, { timestamps: false }) };
 }
 
 /** Returns the host of `@nestjs-cls/transactional` on Prisma, and an adapter for each propagation. */
@@ -149,14 +203,74 @@ function testAmbientTransactions() {
     assert.deepEqual(await booked(), ["inner", "outer"]);
   });
 
-  test("an adapter that gives an inner call the open transaction is refused", async (t) => {
-    const { host, adapter, book, booked, client } = await openTransactionHost(t);
-    const db = adapter(Propagation.Required);
-    await client.idempotent("pay", { db }).run(async () => {
-      await assert.rejects(client.idempotent("inner", { db }).run(unexpected), { ...MISUSE, message: /already open/ });
-      await book(host.tx, "outer");
+  for (const propagation of ["Required", "RequiresNew"]) {
+    test(`inner uses with nestjs-cls's ${propagation} commit by themselves, in their caller's context`, async (t) => {
+      const { host, adapter, book, booked, client } = await openTransactionHost(t);
+      const db = adapter(Propagation[propagation]);
+      const cls = ClsServiceManager.getClsService();
+      const request = new AsyncLocalStorage();
+      t.after(() => request.disable());
+      const inner = (_, tx) => book(tx, `${cls.get("tenant")}${request.getStore()}`).then(() => 1);
+      const work = async (_, tx) => {
+        await book(tx, "outer");
+        cls.set("tenant", "b");
+        await request.run(1, () => client.idempotent("inner", { db }).run(inner));
+        await request.run(2, () => client.job("job", { db }).run(inner));
+        await client.idempotent("ambient", { db }).run(() => book(host.tx, "ambient").then(() => 1));
+        assert.equal(await client.idempotent("ambient", { db }).forget(), true);
+        assert.equal(await sweep(db), 1);
+        fail();
+      };
+      await assert.rejects(cls.runWith({ tenant: "a" }, () => client.idempotent("pay", { db }).run(work)), RangeError);
+      assert.deepEqual(await booked(), ["ambient", "b1", "b2"]);
+      assert.equal(await client.idempotent("inner", { db }).run(unexpected), 1);
+      assert.equal(await client.idempotent("ambient", { db }).run(() => 2), 2);
     });
-    assert.deepEqual(await booked(), ["outer"]);
+  }
+
+  test("an adapter that nests finds no transaction in an inner call, or in a task that outlives the work", async (t) => {
+    const { orm, db: ownAdapter, book, booked, client } = await openOrm(t, postgres, "knex");
+    const current = new AsyncLocalStorage();
+    t.after(() => current.disable());
+    const transaction = (work) => (current.getStore() ?? orm).transaction((tx) => current.run(tx, work, tx));
+    const db = { ...ownAdapter(), transaction };
+    const pay = (key) => client.idempotent(key, { db }).run((_, tx) => book(tx, key).then(() => 1));
+    const ended = gate();
+    let late;
+    const work = async () => {
+      late = ended.passed.then(() => pay("late"));
+      await Promise.all(["a", "b"].map(pay));
+      fail();
+    };
+    await assert.rejects(client.idempotent("outer", { db }).run(work), RangeError);
+    ended.open();
+    await late;
+    assert.deepEqual(await booked(), ["a", "b", "late"]);
+  });
+
+  test("an inner call commits by itself if its adapter joins through cls-hooked", async (t) => {
+    const { database, db: separate, Effect, namespace } = await openSequelize(t);
+    const client = clientOf(t);
+    const transaction = (work) => {
+      const current = namespace.get("transaction");
+      return current ? work(current) : separate.transaction(work);
+    };
+    const db = { ...separate, transaction };
+    const request = new AsyncLocalStorage();
+    t.after(() => request.disable());
+    const inner = async (_, tx) => void (await Effect.create({ step: request.getStore() }, { transaction: tx }));
+    const work = () => request.run(7, () => client.idempotent("inner", { db }).run(inner)).then(fail);
+    await assert.rejects(client.idempotent("outer", { db }).run(work), RangeError);
+    assert.deepEqual(await stepsOf(database), [7]);
+  });
+
+  test("work keeps its caller's context if its adapter calls back in that of another request", async (t) => {
+    const { orm, db: ownAdapter, client } = await openOrm(t, postgres, "knex");
+    const request = new AsyncLocalStorage();
+    t.after(() => request.disable());
+    const inOtherRequest = request.run("other", () => AsyncLocalStorage.snapshot());
+    const db = { ...ownAdapter(), transaction: (work) => inOtherRequest(() => orm.transaction(work)) };
+    assert.equal(await request.run("own", () => client.idempotent("pay", { db }).run(() => request.getStore())), "own");
   });
 }
 

@@ -6,7 +6,7 @@ import { databaseError } from "../errors";
 import { Request } from "../message";
 import { invoke, NO_HANDLE } from "../native";
 import { HOOKS } from "./adapter";
-import { type AnyAdapter, OrmTransaction } from "./orm-transaction";
+import { type AnyAdapter, coreOf, hasCustomTransaction, OrmTransaction } from "./orm-transaction";
 import type { Borrowed, Pool, Result, WaitLimit } from "./pool";
 import type { Scope } from "./scope";
 import { serverCode } from "./server-error";
@@ -51,7 +51,7 @@ export class AdapterConnection implements Borrowed {
 
   /** A `transaction` of the application's own may send statements before it calls the work. */
   get showsAllStatements(): boolean {
-    return this.#adapter[HOOKS]?.transaction === this.#adapter.transaction;
+    return !hasCustomTransaction(this.#adapter);
   }
 
   /** Whether a session that the server has ended after `maxIdle` would keep its place in the pool. */
@@ -202,7 +202,7 @@ export function adapterPool(adapter: AnyAdapter): Pool {
   return {
     dialect,
     placeholders: dialect === "postgres" ? "$" : "?",
-    core: hooks?.core ?? orm,
+    core: coreOf(adapter),
     orm,
     async borrow(limit): Promise<Borrowed> {
       const connection = new AdapterConnection(adapter, limit);

@@ -29,7 +29,8 @@ export interface Adapter<Tx> {
   readonly orm: object;
   /**
    * Calls `work` once, in a new transaction. Commits if that resolves, and otherwise rolls back and rejects with its error.
-   * The application's work runs in the asynchronous context of that call, so an ambient transaction reaches it.
+   * The application's work runs in the asynchronous context of that call, so an ambient transaction reaches it. The
+   * `transaction` of a call inside that work does not find it, and so begins its own.
    */
   transaction(work: (tx: Tx) => Promise<void>): PromiseLike<unknown>;
   /** Runs a statement in the transaction. It rejects with the driver's error, or with one that has that as its `cause`. */
@@ -45,7 +46,10 @@ export interface Gate {
   admit(sql: string): () => void;
   /** Delays the commit for something that may send statements, until the function that it returns is called. */
   addPending(): () => void;
-  noticeFailure(error: unknown): void;
+  /** How many statements have been admitted. */
+  readonly statementCount: number;
+  /** `isLast` is whether no statement has been admitted since the one that has failed. */
+  noticeFailure(error: unknown, isLast: boolean): void;
 }
 
 /**
@@ -100,10 +104,11 @@ export function hasMethods(value: unknown, ...names: string[]): boolean {
  */
 export async function sendThrough(gate: Gate | undefined, sql: string, send: () => unknown): Promise<unknown> {
   const settle = gate?.admit(sql);
+  const position = gate?.statementCount;
   try {
     return await send();
   } catch (error) {
-    gate?.noticeFailure(error);
+    gate?.noticeFailure(error, gate.statementCount === position);
     throw error;
   } finally {
     settle?.();

@@ -4,7 +4,7 @@
 import type { EventEmitter } from "node:events";
 
 import { reportDuring } from "../mistakes";
-import { openScopes } from "./scope";
+import { isDrainingOn, openScopes } from "./scope";
 import { showStatement, sqlOf } from "./statement";
 import { bindCallbacks } from "./work-context";
 import { wrapIfPresent } from "./wrap";
@@ -44,7 +44,7 @@ export function noticeStatement(core: object, sender: unknown, sql: string, caus
     const advice = "read it on tx, the work's second argument";
     reportDuring(scope.site.finding("read-on-other-connection", { table, advice }));
   }
-  if (scope.outer.session.sender === sender || !effects[0]?.writes) {
+  if (scope.outer.session.sender === sender || !effects[0]?.writes || isDrainingOn(sender)) {
     return;
   }
   if (cause === undefined) {

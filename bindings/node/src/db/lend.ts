@@ -3,7 +3,6 @@
 import { databaseError } from "../errors";
 import type { Outer } from "./outer";
 import type { Scope } from "./scope";
-import { hasRolledBack } from "./server-error";
 import { type Control, controlOf, sqlOf } from "./statement";
 import { bindCallbacks } from "./work-context";
 
@@ -55,10 +54,9 @@ function runControl(sender: Scope, control: Control, args: readonly unknown[]): 
 }
 
 function sendToMysql(outer: Outer, args: readonly unknown[], send: (args: unknown[]) => unknown): unknown {
+  const position = outer.statementCount;
   const notice = (error: unknown): void => {
-    if (hasRolledBack(error, "mysql")) {
-      outer.spoil(error);
-    }
+    outer.noticeFailure(error, outer.statementCount === position);
   };
   const noticing = (callback: Callback): Callback => {
     return (error, ...results) => {

@@ -1,15 +1,12 @@
 // Keeps an ORM's transaction open, by not returning from its callback until the engine commits or rolls back.
 
-import { AsyncResource } from "node:async_hooks";
-
 import { databaseError } from "../errors";
-import { captureLockScopes } from "../identity";
 import { describe } from "../input";
 import { type Adapter, type AdapterStatement, type AttachedHooks, type Attachment, type Gate, HOOKS } from "./adapter";
-import { registerTx, scopeOf } from "./lend";
+import { Ambient, withoutAmbient } from "./ambient";
+import { registerTx } from "./lend";
 import type { Result } from "./pool";
 import { isCalledFrom, type Scope } from "./scope";
-import { hasRolledBack } from "./server-error";
 import { controlOf } from "./statement";
 import { trackWork } from "./work-context";
 
@@ -17,11 +14,31 @@ import { trackWork } from "./work-context";
 export type AnyAdapter = Adapter<object> & { readonly [HOOKS]?: AttachedHooks<object> };
 
 type Ending = "commit" | "rollback";
+type Callback = (tx: object) => Promise<void>;
 
 /** Makes the ORM roll back. */
 class RollbackRequest extends Error {}
 
 const ignore = (): void => undefined;
+
+/** The contexts of the open transactions, by their `tx`. */
+const ambients = new WeakMap<object, Ambient>();
+
+/**
+ * Returns what all objects of the ORM that use the same connections have in common.
+ * @internal
+ */
+export function coreOf(adapter: AnyAdapter): object {
+  return adapter[HOOKS]?.core ?? adapter.orm;
+}
+
+/**
+ * Returns whether the application has written the adapter's `transaction`.
+ * @internal
+ */
+export function hasCustomTransaction(adapter: AnyAdapter): boolean {
+  return adapter[HOOKS]?.transaction !== adapter.transaction;
+}
 
 function brokenAdapter(problem: string): Error {
   const hint = "call the work once with a new transaction's object, await it, and let its error through";
@@ -43,8 +60,7 @@ export class OrmTransaction implements Gate {
   #state: "beginning" | "open" | "ending" | "ended" = "beginning";
   #tx: object | undefined;
   #attachment: Attachment | undefined;
-  /** Has the asynchronous context of the ORM's callback. */
-  #ambient: AsyncResource | undefined;
+  #ambient: Ambient | undefined;
   #decide: ((ending: Ending) => void) | undefined;
   /** The outermost work, once that has been given the transaction. */
   #scope: Scope | undefined;
@@ -70,10 +86,9 @@ export class OrmTransaction implements Gate {
     return this.#attachment !== undefined && this.#attachment.wire === undefined;
   }
 
-  /** Runs code as the ORM's callback would, so that it finds an ambient transaction. Its lock scopes stay the caller's. */
+  /** Runs code as the ORM's callback would, so that it finds an ambient transaction. */
   inAmbientContext<T>(callback: () => T): T {
-    const inLockScopes = captureLockScopes();
-    return this.#ambient ? this.#ambient.runInAsyncScope(() => inLockScopes(callback)) : callback();
+    return this.#ambient ? this.#ambient.run(callback) : callback();
   }
 
   /** Joined work gets the same object as the outermost. Its caller's context tells them apart. */
@@ -156,10 +171,12 @@ export class OrmTransaction implements Gate {
     return scope === undefined || this.#isOwnStatement(scope) ? ignore : scope.sender().addPending();
   }
 
-  noticeFailure(error: unknown): void {
-    if (hasRolledBack(error, this.#adapter.dialect)) {
-      this.#scope?.outer.spoil(error);
-    }
+  get statementCount(): number {
+    return this.#scope?.outer.statementCount ?? 0;
+  }
+
+  noticeFailure(error: unknown, isLast: boolean): void {
+    this.#scope?.outer.noticeFailure(error, isLast);
   }
 
   /** Returns whether the caller is the engine, or the ORM as it commits or rolls back. */
@@ -177,7 +194,8 @@ export class OrmTransaction implements Gate {
   async #run(onBegun: () => void): Promise<void> {
     let holding: Promise<void> | undefined;
     try {
-      await this.#adapter.transaction((tx) => (holding = this.#hold(tx, onBegun)));
+      const hold = (tx: object): Promise<void> => (holding = this.#hold(tx, onBegun));
+      await withoutAmbient(coreOf(this.#adapter), () => this.#begin(hold));
       if (this.#state !== "ending") {
         throw brokenAdapter("has returned before its work");
       }
@@ -197,6 +215,37 @@ export class OrmTransaction implements Gate {
     }
   }
 
+  /** If the adapter still joins the transaction of other work, this calls it again from outside that. */
+  async #begin(hold: Callback): Promise<void> {
+    let secondCall: Promise<void> | undefined;
+    await this.#callAdapter((tx) => {
+      const joined = ambients.get(tx);
+      if (joined === undefined || this.#tx !== undefined) {
+        return hold(tx);
+      }
+      // A rollback must not pass through the first call, which would take it for one of the other work.
+      secondCall = joined.runOutside(() => this.#callAdapter(hold));
+      secondCall.catch(ignore);
+      return Promise.resolve();
+    });
+    await secondCall;
+  }
+
+  async #callAdapter(callback: Callback): Promise<void> {
+    if (!hasCustomTransaction(this.#adapter)) {
+      await this.#adapter.transaction(callback);
+      return;
+    }
+    this.#ambient?.end();
+    this.#ambient = new Ambient(coreOf(this.#adapter));
+    await this.#ambient.call((noteCallback) =>
+      this.#adapter.transaction((tx) => {
+        noteCallback();
+        return callback(tx);
+      }),
+    );
+  }
+
   /** The ORM's callback. */
   async #hold(tx: object, onBegun: () => void): Promise<void> {
     if (this.#tx !== undefined) {
@@ -206,13 +255,7 @@ export class OrmTransaction implements Gate {
     if (Object(tx) !== tx) {
       throw brokenAdapter(`has given its work ${describe(tx)}`);
     }
-    if (scopeOf(tx)?.outer.isOpen) {
-      // Leasehold would take the end of the callback for a commit.
-      throw brokenAdapter("has given its work a transaction that is already open");
-    }
     this.#tx = tx;
-    // cls-hooked forgets the context of a resource that is destroyed.
-    this.#ambient = new AsyncResource("leasehold.transaction", { requireManualDestroy: true });
     this.#attachment = await this.#adapter[HOOKS]?.attach(tx, this);
     if (this.#state !== "beginning") {
       // Knex calls back even after its BEGIN has failed.
@@ -221,11 +264,16 @@ export class OrmTransaction implements Gate {
     }
     // Drizzle does not listen to its connection, so the server could end the process by ending that.
     this.#attachment?.wire?.core.on("error", this.#onLost);
+    if (this.#ambient) {
+      ambients.set(tx, this.#ambient);
+    }
     const ending = await new Promise<Ending>((resolve) => {
       this.#decide = resolve;
       this.#state = "open";
       onBegun();
     });
+    // The pool may lend the same object again before the adapter returns.
+    ambients.delete(tx);
     this.#attachment?.prepareEnd?.();
     if (ending === "rollback") {
       throw new RollbackRequest("Leasehold is rolling the transaction back");
@@ -236,6 +284,6 @@ export class OrmTransaction implements Gate {
     this.#attachment?.wire?.core.off("error", this.#onLost);
     this.#attachment?.detach?.();
     this.#stopTracking?.();
-    this.#ambient?.emitDestroy();
+    this.#ambient?.end();
   }
 }

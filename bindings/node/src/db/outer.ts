@@ -7,6 +7,7 @@ import { Request } from "../message";
 import { KeptLocks } from "./kept";
 import { type Step, Transaction } from "./phases";
 import type { Pool } from "./pool";
+import { hasRolledBack } from "./server-error";
 import type { Session } from "./session";
 
 /** Joined work that has succeeded. */
@@ -35,12 +36,16 @@ export class Outer {
   readonly maxIdle: number;
   /** Whether it is certain that nothing has been read, so that MySQL has not begun its snapshot. */
   isFresh: boolean;
+  /** How many statements the work has sent, as far as Leasehold sees them. */
+  statementCount = 0;
   /** That of the outermost work. */
   readonly #transaction: Transaction;
   readonly #joined: Joined[] = [];
   readonly #calls = new Map<Connection, Map<string, Grant>>();
   readonly #leaseEnds: (() => Promise<void>)[] = [];
   #spoiled: { readonly reason: unknown } | undefined;
+  /** The error at which the server has rolled back. Statements that were queued behind it have committed by themselves. */
+  #rollback: { readonly error: unknown; readonly isLast: boolean } | undefined;
   #hasEnded = false;
 
   constructor(transaction: Transaction, maxIdle: number) {
@@ -49,10 +54,6 @@ export class Outer {
     this.isFresh = transaction.session.borrowed.showsAllStatements;
     this.session = transaction.session;
     this.pool = transaction.session.pool;
-  }
-
-  get isOpen(): boolean {
-    return !this.#hasEnded;
   }
 
   /** Returns the leases of the idempotent calls that have joined, by key. */
@@ -114,6 +115,23 @@ export class Outer {
   /** Makes all further statements and the work fail, even if the work catches this error. */
   spoil(reason: unknown): void {
     this.#spoiled ??= { reason };
+  }
+
+  /** Takes the error of a statement of the work. `isLast` is whether the work has sent no other since that one. */
+  noticeFailure(error: unknown, isLast: boolean): void {
+    if (hasRolledBack(error, this.pool.dialect)) {
+      this.#rollback ??= { error, isLast };
+      this.spoil(error);
+    }
+  }
+
+  /** Returns the error at which the server has rolled back, unless statements have followed it. The work has thrown `thrown`. */
+  finalRollback(thrown: unknown): unknown {
+    if (this.#rollback) {
+      return this.#rollback.isLast ? this.#rollback.error : undefined;
+    }
+    // Leasehold sees no statements through an adapter of the application's own.
+    return hasRolledBack(thrown, this.pool.dialect) ? thrown : undefined;
   }
 
   throwIfSpoiled(): void {

@@ -29,10 +29,9 @@ export function describeDriver({ dialect, placeholders }: Pool, request = new Re
   return request.text(dialect.toUpperCase()).text(placeholders);
 }
 
-function describeFailure(error: unknown, { dialect }: Pool): Request {
+function describeFailure(request: Request, error: unknown, { dialect }: Pool): Request {
   const { message } = Object(error) as Record<string, unknown>;
   const code = serverCode(error, dialect);
-  const request = new Request().text("failed");
   request.text(dialect === "postgres" ? code : undefined);
   request.number(dialect === "mysql" ? Number(code ?? 0) : 0);
   return request.text(typeof message === "string" ? message : "the connection has ended");
@@ -103,6 +102,11 @@ export class Transaction {
     }
   }
 
+  /** Tells the engine, before `abort`, that the last statement of the work has failed with this error. */
+  noteLastFailure(error: unknown): void {
+    invoke("startPhase", this.handle, describeFailure(new Request().text("diagnose"), error, this.session.pool));
+  }
+
   /** Frees the engine's side, and returns whether it has left the connection as it was. */
   free(): boolean {
     return invoke("endTransaction", this.handle).flag();
@@ -128,7 +132,7 @@ export class Transaction {
       return answer;
     } catch (error) {
       this.#errors.push(error);
-      return describeFailure(error, this.session.pool);
+      return describeFailure(new Request().text("failed"), error, this.session.pool);
     }
   }
 }

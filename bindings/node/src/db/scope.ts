@@ -67,6 +67,19 @@ export function isCalledFrom(outer: Outer): boolean {
   return false;
 }
 
+/**
+ * Returns whether the caller was left running by work that has returned, and whose transaction on `sender` waits for it.
+ * @internal
+ */
+export function isDrainingOn(sender: unknown): boolean {
+  for (let scope = currentScope(); scope !== undefined; scope = scope.enclosing) {
+    if (scope.isDraining && scope.outer.session.sender === sender) {
+      return true;
+    }
+  }
+  return false;
+}
+
 function ended(): Error {
   const hint = "await every query and nested call before the work returns or throws";
   return databaseError("the transaction has ended", hint);
@@ -128,6 +141,10 @@ export class Scope implements WorkInContext {
     return this.#state === "open";
   }
 
+  get isDraining(): boolean {
+    return this.#state === "draining";
+  }
+
   get hasFailed(): boolean {
     return this.#state === "failed";
   }
@@ -181,6 +198,7 @@ export class Scope implements WorkInContext {
    */
   addStatement(): () => void {
     this.outer.isFresh = false;
+    this.outer.statementCount++;
     for (let joined = this.child; joined !== undefined; joined = joined.child) {
       joined.hasForeignStatements = true;
     }

@@ -131,11 +131,15 @@ async function openOwn(transaction: Transaction, grant: Grant): Promise<Step> {
 }
 
 /** Does the work of an open transaction, and closes that. */
-async function complete<T>(transaction: Transaction, plan: Plan<T>, work: () => Promise<T>): Promise<T> {
+async function complete<T>({ outer, transaction }: Scope, plan: Plan<T>, work: () => Promise<T>): Promise<T> {
   let value: T;
   try {
     value = await work();
   } catch (error) {
+    const rollback = outer.finalRollback(error);
+    if (rollback !== undefined) {
+      transaction.noteLastFailure(rollback);
+    }
     const { text: note } = await transaction.run(new Request().text("abort"));
     if (note !== "" && error instanceof Error && !error.message.includes(note)) {
       Reflect.set(error, "message", `${error.message} (${note})`);
@@ -170,7 +174,7 @@ export async function transact<T>(grant: Grant, use: Use, plan: Plan<T>): Promis
     if (opened.kind === "done") {
       return { ran: false, record: opened.text };
     }
-    const value = await complete(transaction, plan, work);
+    const value = await complete(scope, plan, work);
     isCommitted = true;
     return { ran: true, value };
   } finally {
@@ -208,7 +212,7 @@ export async function join<T>(parent: Scope, grant: Grant, use: Use, plan: Plan<
     const outcome: Outcome<T> =
       opened.kind === "done"
         ? { ran: false, record: opened.text }
-        : { ran: true, value: await complete(transaction, plan, work) };
+        : { ran: true, value: await complete(scope, plan, work) };
     outer.add(transaction, use.owner ? undefined : reportUndone);
     return outcome;
   } catch (error) {

@@ -31,6 +31,7 @@ export interface KnexLike<Tx> {
 /** A connection, or the event of a query on it. */
 interface Identified {
   readonly __knexUid: string;
+  readonly __knexQueryUid?: string;
 }
 
 interface KnexClient extends EventEmitter {
@@ -49,17 +50,19 @@ const clientOf = (knex: unknown): KnexClient => (knex as { client: KnexClient })
 
 async function attach(dialect: Dialect, patches: Patches, tx: object, gate: Gate): Promise<Attachment> {
   const client = clientOf(tx);
+  let lastQuery: unknown;
   // Knex emits this before it sends a query, also in a nested transaction. If a listener throws, the query fails.
-  client.prependListener("query", (query: unknown) => {
+  client.prependListener("query", (query: Identified) => {
     gate.admit(sqlOf(query))();
+    lastQuery = query.__knexQueryUid;
   });
   // No event reliably tells that a query has settled. A nested transaction has a client of its own.
   patches.wrap(client, "query", (_, proceed) => keepPending(gate, proceed));
   patches.wrap(tx, "transaction", ([work], proceed) =>
     typeof work === "function" ? keepPending(gate, proceed) : proceed(),
   );
-  client.on("query-error", (error: unknown) => {
-    gate.noticeFailure(error);
+  client.on("query-error", (error: unknown, query: Identified) => {
+    gate.noticeFailure(error, query.__knexQueryUid === lastQuery);
   });
   // If only their statements failed, Knex would give the connection back with its transaction open.
   for (const name of ["commit", "rollback"]) {
