@@ -2,6 +2,7 @@
 
 import contextlib
 import copy
+import pickle
 from typing import Annotated
 
 import django.db
@@ -274,8 +275,10 @@ async def test_work_that_marks_its_transaction_for_a_rollback_is_refused(way, is
         django.db.transaction.set_rollback(True, "shop")
 
     async with way.transaction() if is_joined else contextlib.nullcontext():
-        with pytest.raises(leasehold.ConfigError, match="marked for a rollback"):
+        with pytest.raises(leasehold.ConfigError, match="marked for a rollback") as error:
             await way.perform(connect(way).idempotent("pay", db=way.db), work)
+        assert isinstance(error.value, django.db.transaction.TransactionManagementError)
+        assert pickle.loads(pickle.dumps(error.value)).code == "LH0062"
         await way.execute(EFFECT)
     assert way.server.effects == 1
 

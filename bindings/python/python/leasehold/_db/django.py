@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections.abc import Callable, Iterator, Sequence
 from importlib import import_module
 from typing import Any
 
+from leasehold import _native
 from leasehold._db.blocking import BlockingLink, run_blocking
 from leasehold._db.django_watch import Watch
 from leasehold._db.link import Outer, despite_callbacks, lost_connection, refusal
 from leasehold._fence import Dialect
-from leasehold.errors import Busy
+from leasehold.errors import Busy, ConfigError
 
 DIALECTS: dict[str, Dialect] = {"postgresql": "postgres", "mysql": "mysql", "sqlite": "sqlite"}
 """By the connection's vendor."""
@@ -42,6 +44,15 @@ def _joined_before(connection: Any) -> Outer | None:
 
 def _is_in_test_case(connection: Any) -> bool:
     return any(getattr(block, "_from_testcase", False) for block in getattr(connection, "atomic_blocks", ()))
+
+
+@functools.cache
+def _broken_transaction() -> type[ConfigError]:
+    """Returns a `ConfigError` that is also Django's own error for a transaction that is marked for a rollback."""
+    bases = (ConfigError, import_module("django.db.transaction").TransactionManagementError)
+    # A task queue pickles errors, and could not import this class.
+    members = {"__reduce__": lambda error: (ConfigError, error.args, vars(error))}
+    return type("ConfigError", bases, members)
 
 
 class Django(BlockingLink):
@@ -200,7 +211,8 @@ class Django(BlockingLink):
     def after_work(self) -> None:
         # Otherwise `atomic` would roll back in silence.
         if self._connection.needs_rollback:
-            raise refusal(
+            raise _broken_transaction()(
                 "the work has returned although its transaction is marked for a rollback",
-                "raise an exception instead of calling `set_rollback`, and catch errors only outside an inner `atomic`",
+                code=_native.DATABASE_CODE,
+                hint="raise an exception instead of `set_rollback`, and catch errors only outside an inner `atomic`",
             )
