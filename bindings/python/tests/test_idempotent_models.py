@@ -85,10 +85,11 @@ RECEIPT = Receipt(id=1, total="1.50")
     ],
 )
 @pytest.mark.parametrize("by_codec", [False, True])
-def test_every_caller_gets_the_declared_model(caplog, value, kind, expected, by_codec):
+def test_a_repeat_gets_the_declared_model(caplog, value, kind, expected, by_codec):
     client = Sim().client()
     work = client.idempotent("k", codec=kind if by_codec else None)(returning(value, object if by_codec else kind))
-    assert [work(), work()] == [expected, expected]
+    assert work() is value
+    assert work() == expected
     assert not caplog.records
     assert "pin" not in repr(client.idempotent("k").run(pytest.fail))
 
@@ -118,7 +119,16 @@ async def test_the_model_is_read_before_the_commit_expires_the_object(way):
         return effect
 
     key = way.client("memory:", strict=True).idempotent("pay", db=way.db, codec=Receipt)
-    assert [await way.perform(key, work) for _ in range(2)] == [Receipt(id=1)] * 2
+    first = await way.perform(key, work)
+    assert (type(first), first.id) == (Effect, 1)
+    assert await way.perform(key, work) == Receipt(id=1)
+
+
+def test_a_value_of_one_type_of_a_union_is_not_stored_as_another():
+    accounts = [Account(id=1, secret="pin")]
+    client = Sim().client()
+    assert client.idempotent("k", codec=list[Receipt] | list[Account]).run(lambda: accounts) is accounts
+    assert client.idempotent("k").run(pytest.fail) == [{"id": 1, "secret": "pin"}]
 
 
 class Table(sqlmodel.SQLModel, registry=orm.registry()):
@@ -145,6 +155,20 @@ async def test_the_first_caller_s_object_of_sqlmodel_has_its_fields(way, is_list
         result = await way.perform(key, work)
         refund = result[0] if is_listed else result
         assert refund.model_dump() == {"id": 1, "day": date(2027, 1, 1), "state": "open"}
+
+
+@on("session-sqlite", "async_session-sqlite")
+async def test_the_first_caller_s_object_stays_in_its_session(way):
+    way.server.sql(str(sqlalchemy.schema.CreateTable(Refund.__table__)))
+
+    async def work(lease):
+        way.db.add(refund := Refund(day=date(2027, 1, 1)))
+        return refund
+
+    refund = await way.perform(way.client("memory:").idempotent("pay", db=way.db, codec=Refund), work)
+    refund.state = "sent"
+    await way.result(way.db.commit())
+    assert way.server.sql("SELECT state FROM refund") == [("sent",)]
 
 
 class Mapped(orm.MappedAsDataclass, orm.DeclarativeBase):

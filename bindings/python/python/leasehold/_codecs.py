@@ -10,7 +10,6 @@ import enum
 import functools
 import inspect
 import json
-import sys
 import types
 import typing
 import uuid
@@ -109,7 +108,7 @@ class Codec:
             if not isinstance(self._option, tuple) and (plain := self._encode_plain(value)) is not None:
                 return plain
             if (declared := self._encode_as_declared(value)) is not None:
-                return declared
+                return value, declared
             text = self._encode_typed(value)
         except Exception as error:
             _signals.pass_on(error)
@@ -124,25 +123,19 @@ class Codec:
         report("unencodable-result", moment, None, name=label(self._work), type=kind, cause=cause, advice=advice)
         return value, None
 
-    def after_commit(self, value: object, text: str | None) -> object:
-        """Returns what the first caller gets after the commit of `db`: a copy, if the commit has emptied its object."""
-        if text is None or isinstance(self._option, tuple) or "sqlalchemy.orm" not in sys.modules:
-            return value
-        if self._type is not Any and _models.has_expired_object(value):
-            try:
-                return self._convert(json.loads(text))
-            except Exception as error:
-                # `encode` has reported this.
-                _signals.pass_on(error)
-        return value
+    @property
+    def has_declared_type(self) -> bool:
+        """Whether an annotation or `codec` names the type of the result."""
+        return not isinstance(self._option, tuple) and self._type is not Any
 
-    def _encode_as_declared(self, value: object) -> tuple[object, str] | None:
-        """Encodes another object that has the fields of the declared model. Every caller then gets that model."""
+    def _encode_as_declared(self, value: object) -> str | None:
+        """Encodes another object that has the fields of the declared model. A repeat then gets that model."""
         try:
-            if isinstance(self._option, tuple) or (applied := _models.apply(self._type, value)) is value:
+            if not self.has_declared_type or (applied := _models.apply(self._type, value)) is value:
                 return None
             text = _dumps(_to_data(applied))
-            return self._convert(json.loads(text)), text
+            self._convert(json.loads(text))
+            return text
         except Exception as error:
             _signals.pass_on(error)
             return None

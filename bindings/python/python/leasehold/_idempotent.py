@@ -2,12 +2,23 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
 from functools import partial
 from typing import Any, ClassVar, Literal, TypedDict
 
-from leasehold import _codecs, _fingerprints, _grants, _milliseconds, _native, _options, _signals, _transactions
+from leasehold import (
+    _codecs,
+    _fingerprints,
+    _grants,
+    _milliseconds,
+    _models,
+    _native,
+    _options,
+    _signals,
+    _transactions,
+)
 from leasehold._base import Duration, HeldOne
 from leasehold._db.link import refusal
 from leasehold._db.option import Database, for_calls_of
@@ -69,10 +80,13 @@ class Result:
         self.value: Any = value
         self.json: str | None = None
         self._codec = codec
+        self._columns: list[tuple[Any, dict[str, object]]] = []
 
     def encode(self, moment: Moment = "during") -> str | None:
         """Sets and returns the JSON, if the value has any. Plain data is replaced with what a replay would give."""
         self.value, self.json = self._codec.encode(self.value, moment)
+        if moment == "during" and "sqlalchemy.orm" in sys.modules and self._codec.has_declared_type:
+            self._columns = list(_models.loaded_columns(self.value, set()))
         return self.json
 
     def prepare_marker(self) -> None:
@@ -85,8 +99,10 @@ class Result:
         _transactions.check_committed("done-before-commit", event="a key is done")
 
     def after_commit(self) -> Any:
-        """Returns what the first caller of work with `db` gets."""
-        return self._codec.after_commit(self.value, self.json)
+        """Returns what the first caller of work with `db` gets. Pydantic would show an expired object as empty."""
+        for state, columns in self._columns:
+            _models.refill(state, columns)
+        return self.value
 
 
 _working: ContextVar[frozenset[object]] = ContextVar("leasehold_working", default=frozenset())

@@ -61,7 +61,7 @@ def apply(kind: Any, value: Any) -> object:
     origin = typing.get_origin(kind) or kind
     parts = typing.get_args(kind)
     if origin in (typing.Union, types.UnionType):
-        if type(value) in parts:
+        if any(_is_instance(value, part) for part in parts):
             return value
         return next((applied for part in parts if (applied := apply(part, value)) is not value), value)
     if not isinstance(origin, type):
@@ -77,6 +77,17 @@ def apply(kind: Any, value: Any) -> object:
     if isinstance(value, abc.Sized) and isinstance(value, abc.Iterable):
         return _apply_to_items(origin, parts, value)
     return value
+
+
+def _is_instance(value: Any, kind: Any) -> bool:
+    """Returns whether a value has one of a union's types as it is, as a `list[A]` has in `list[B] | list[A]`."""
+    kind = unaliased(kind)
+    if (typing.get_origin(kind) or kind) not in type(value).__mro__:
+        return False
+    if not (parts := typing.get_args(kind)) or not isinstance(value, dict | list | tuple | set | frozenset):
+        return True
+    items = value.values() if isinstance(value, dict) else value
+    return all(any(_is_instance(item, part) for part in parts) for item in items)
 
 
 def _apply_to_items(origin: type, parts: tuple[Any, ...], value: Any) -> object:
@@ -110,16 +121,33 @@ def is_table(model: Any) -> bool:
     return bool(model.model_config.get("table"))
 
 
-def has_expired_object(value: Any) -> bool:
-    """Returns whether a commit has emptied a model or dataclass in the value, which SQLAlchemy also maps to a table."""
+def loaded_columns(value: Any, seen: set[int]) -> abc.Iterator[tuple[Any, dict[str, object]]]:
+    """Yields the state of each of SQLAlchemy's objects in a result, with the values of its columns."""
+    if id(value) in seen:
+        return
+    seen.add(id(value))
+    parts: abc.Iterable[object] = ()
     if isinstance(value, dict):
-        return any(map(has_expired_object, value.values()))
-    if isinstance(value, list | tuple):
-        return any(map(has_expired_object, value))
-    if not (is_model(type(value)) or dataclasses.is_dataclass(value)):
-        return False
-    if (state := getattr(value, "_sa_instance_state", None)) is not None:
-        return bool(state.expired)
-    if dataclasses.is_dataclass(value):
-        return any(has_expired_object(getattr(value, field.name)) for field in dataclasses.fields(value))
-    return has_expired_object(vars(value))
+        parts = value.values()
+    elif isinstance(value, list | tuple):
+        parts = value
+    elif hasattr(type(value), "_sa_class_manager"):
+        state = sys.modules["sqlalchemy"].inspect(value)
+        yield state, {each.key: state.dict[each.key] for each in state.mapper.column_attrs if each.key in state.dict}
+    elif is_model(type(value)):
+        parts = vars(value).values()
+    elif dataclasses.is_dataclass(value):
+        parts = [getattr(value, field.name, None) for field in dataclasses.fields(value)]
+    for part in parts:
+        yield from loaded_columns(part, seen)
+
+
+def refill(state: Any, columns: dict[str, object]) -> None:
+    """Gives an object the columns back that have expired. It stays in its session."""
+    keys = state.expired_attributes & columns.keys()
+    if not keys or (instance := state.obj()) is None:
+        return
+    for key in keys:
+        sys.modules["sqlalchemy.orm.attributes"].set_committed_value(instance, key, columns[key])
+    # Listeners such as that of `MutableDict` attach themselves to a loaded value.
+    state.manager.dispatch.refresh(state, None, keys)
