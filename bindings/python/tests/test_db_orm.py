@@ -407,3 +407,17 @@ async def test_an_async_session_replaces_only_the_objects_that_have_changed(way)
     bank.as_other_caller("UPDATE orm_customer SET charged = 10 WHERE id = 150")
     async with bank.lock():
         assert sum(customer.charged for customer in customers) == 10
+
+
+@blocking
+async def test_objects_that_many_locks_have_expired_have_their_values_after_the_commit(way):
+    bank = Bank(way)
+    customers = await load_200_customers(bank)
+    for _ in range(10):
+        async with bank.lock():
+            pass
+    async with bank.lock():
+        way.db.execute(sa.text("UPDATE orm_customer SET charged = 3 WHERE id = 1"))
+        way.db.expire(customers[0], ["charged"])
+    assert [vars(customer).get("charged") for customer in customers[1:]] == [0] * 199
+    assert customers[0].charged == 3

@@ -173,3 +173,22 @@ def test_a_collection_from_before_the_first_client_is_not_widened(engine, python
     """
     *warning, parts = output(python(script))
     assert (parts, warning[-1]) == ("[1]", "(LH0546)")
+
+
+def test_a_version_without_a_private_name_gets_a_warning_and_keeps_its_collections(engine, python, pytestconfig):
+    script = f"""
+        import logging
+        sys.path[:0] = [{str(pytestconfig.rootpath)!r} + each for each in ["/bindings/python/tests", "/testing/http"]]
+        from test_reload import *
+        logging.basicConfig(stream=sys.stdout)
+        new_runid = vars(orm.loading).pop("_new_runid")
+        client = leasehold.connect(URL)
+        orm.loading._new_runid = new_runid
+        with orm.Session(sa.create_engine({str(engine.url)!r})) as session:
+            root = load(session, "dict")
+            with client.lock("nodes", db=session):
+                print(sorted(root.parts))
+    """
+    *warnings, parts = output(python(script))
+    assert parts == "[1]"
+    assert "(LH0576)" in warnings

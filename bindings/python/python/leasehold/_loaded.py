@@ -9,8 +9,8 @@ import weakref
 from collections.abc import Callable
 from typing import Any
 
-from leasehold import _origins
-from leasehold._mistakes import report_at_caller
+from leasehold import _models, _origins
+from leasehold._mistakes import report, report_at_caller
 from leasehold._reload import Reload, differs, is_collection, loads_alike_on_access
 
 _LIBRARIES = ("sqlalchemy", "sqlmodel")
@@ -50,6 +50,16 @@ class Guard:
         objects = [each for each in session.identity_map.values() if each not in deleted]
         if not objects:
             return
+        if _origins.missing_hook is not None:
+            effect = "a lock cannot reload the collections of a session"
+            report(
+                "missing-hook",
+                "during",
+                "SQLAlchemy",
+                framework="SQLAlchemy",
+                hook=_origins.missing_hook,
+                effect=effect,
+            )
         states = list(map(sys.modules["sqlalchemy.orm.attributes"].instance_state, objects))
         if may_expire:
             states = _Reloads.of(session).expire_beyond_budget(session, states)
@@ -75,8 +85,8 @@ class Guard:
         if hasattr(collection, _REPORT):
             return
         advice = "load it under the lock, or filter it with `selectinload(relationship.and_(...))`"
-        report = functools.partial(report_at_caller, "stale-collection", "during", _LIBRARIES)
-        setattr(collection, _REPORT, functools.partial(report, collection=name, advice=advice))
+        report_read = functools.partial(report_at_caller, "stale-collection", "during", _LIBRARIES)
+        setattr(collection, _REPORT, functools.partial(report_read, collection=name, advice=advice))
         kind: type = type(collection)
         collection.__class__ = _reporting(kind)
         self._collections.append(collection)
@@ -167,12 +177,14 @@ class _Reloads:
     """Keeps a loop that locks each of a session's objects in turn from reloading them all each time.
 
     Beyond a budget, a lock expires the objects, so that the work loads only those that it uses. An object that leaves
-    the session before its next use gets its last values back, because it could no longer load them.
+    the session before its next use gets its last values back, because it could no longer load them. Its
+    columns also come back when the transaction ends, because a serializer may read them with `vars`.
     """
 
     def __init__(self) -> None:
         self._count: int | None = None
-        self._last_values: weakref.WeakKeyDictionary[Any, dict[str, Any]] = weakref.WeakKeyDictionary()
+        self._expired: weakref.WeakSet[Any] = weakref.WeakSet()
+        """The states that have last values."""
         self._is_listening = False
         self._has_bulk_updates = False
 
@@ -192,6 +204,7 @@ class _Reloads:
             listen = functools.partial(sys.modules["sqlalchemy.event"].listen, session)
             listen("persistent_to_detached", self._restore)
             listen("before_flush", self._before_flush)
+            listen("after_transaction_end", self._after_end)
             listen("do_orm_execute", self._before_statement)
         return [state for state in states if not self._expire(session, state)]
 
@@ -204,24 +217,33 @@ class _Reloads:
         if not all(loads_alike_on_access(state, mapper.attrs[key]) for key in keys):
             return False
         if keys:
-            self._last_values.setdefault(state, {}).update({key: state.dict[key] for key in keys})
+            values = {key: state.dict[key] for key in keys}
             session.expire(state.obj(), keys)
+            vars(state).setdefault(_origins.LAST_VALUES, {}).update(values)
+            self._expired.add(state)
         return True
 
     def _restore(self, session: Any, instance: object) -> None:
         if instance is None:
             return
         state = _state_of(instance)
-        for key, value in self._last_values.pop(state, {}).items():
+        for key, value in vars(state).pop(_origins.LAST_VALUES, {}).items():
             if key not in state.dict and not state.expired:
                 members = list(value._sa_adapter) if is_collection(state.mapper.attrs[key]) else value
                 sys.modules["sqlalchemy.orm.attributes"].set_committed_value(instance, key, members)
+
+    def _after_end(self, session: Any, transaction: Any) -> None:
+        if transaction.parent is not None:
+            return
+        for state in list(self._expired):
+            values = vars(state).get(_origins.LAST_VALUES, {})
+            _models.refill(state, {key: values.pop(key) for key in values.keys() & state.mapper.column_attrs.keys()})
 
     def _before_flush(self, session: Any, *_: object) -> None:
         """A flush may expire what the database computes, whose last values would then be wrong."""
         for instance in session.dirty:
             state = _state_of(instance)
-            values = self._last_values.get(state, {})
+            values = vars(state).get(_origins.LAST_VALUES, {})
             for key in (*state.mapper.column_attrs.keys(), *state.committed_state):
                 values.pop(key, None)
 
@@ -230,8 +252,9 @@ class _Reloads:
         if not execution.is_update:
             return
         self._has_bulk_updates = True
-        while self._last_values:
-            state, values = self._last_values.popitem()
+        while self._expired:
+            state = self._expired.pop()
+            values = vars(state).pop(_origins.LAST_VALUES, {})
             with contextlib.suppress(sys.modules["sqlalchemy.orm.exc"].ObjectDeletedError):
                 for key in values if state.obj() is not None else ():
                     getattr(state.obj(), key)

@@ -7,12 +7,16 @@ in the session, a filtered collection looks like a complete one.
 from __future__ import annotations
 
 import functools
+import operator
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 _KEY = "_leasehold_origins"
 """In an object's state, a dict by attribute, where `None` stands for all others. In a query's context, its origin."""
+
+LAST_VALUES = "_leasehold_last_values"
+"""In an object's state, the values that a lock has expired. Any other expiry makes them void."""
 
 _OPTIONS_OF_ONE_QUERY = frozenset(
     ["autoflush", "compiled_cache", "populate_existing", "prebuffer_rows", "stream_results", "yield_per"]
@@ -22,6 +26,17 @@ _EXPRESSION = (("query_expression", True),)
 
 _first_run = float("inf")
 """SQLAlchemy numbers its queries. Those below this number ran before `watch`."""
+
+missing_hook: str | None = None
+"""A private name that this version of SQLAlchemy lacks. All origins are then unknown."""
+
+_HOOKS = (
+    "loading._new_runid",
+    "strategy_options._LoadElement._extra_criteria",
+    "strategy_options._LoadElement.local_opts",
+    "strategy_options._LoadElement.strategy",
+    "util.LoaderCriteriaOption._is_criteria_option",
+)
 
 
 class Origin:
@@ -91,12 +106,23 @@ _UNKNOWN = Origin(())
 
 def watch(listen: Callable[..., None]) -> None:
     """Starts to record origins, by `listen(target, event, listener, **options)`."""
-    global _first_run
+    global _first_run, missing_hook
+    if (missing_hook := _find_missing_hook()) is not None:
+        return
     mapper = sys.modules["sqlalchemy.orm"].Mapper
     listen(mapper, "load", _on_load, raw=True)
     listen(mapper, "refresh", _on_refresh, raw=True)
     listen(mapper, "expire", _on_expire, raw=True)
     _first_run = min(_first_run, sys.modules["sqlalchemy.orm.loading"]._new_runid())
+
+
+def _find_missing_hook() -> str | None:
+    for hook in _HOOKS:
+        try:
+            operator.attrgetter(hook)(sys.modules["sqlalchemy.orm"])
+        except AttributeError:
+            return f"sqlalchemy.orm.{hook}"
+    return None
 
 
 def of_object(state: Any) -> Origin:
@@ -109,7 +135,7 @@ def of_attribute(state: Any, attribute: Any) -> Origin | None:
     """Returns the origin of a relationship or a query expression, or `None` if that is unknown."""
     origins = vars(state).get(_KEY, {})
     origin: Origin | None = origins.get(attribute.key, origins.get(None))
-    if origin is _UNKNOWN:
+    if origin is _UNKNOWN or missing_hook is not None:
         return None
     if origin is not None and (origin.loads(attribute) or _is_eager(attribute)):
         return origin
@@ -139,6 +165,7 @@ def _is_eager(attribute: Any) -> bool:
 
 
 def _of_query(context: Any) -> Origin:
+    global missing_hook
     # `merge` and the bulk operations give these events without a query.
     if (attributes := getattr(context, "attributes", None)) is None:
         return PLAIN
@@ -146,8 +173,9 @@ def _of_query(context: Any) -> Origin:
     if origin is None:
         try:
             origin = _describe(context)
-        except AttributeError:
+        except AttributeError as error:
             # Another version of SQLAlchemy must not fail in each query of the program.
+            missing_hook = error.name or "QueryContext"
             origin = _UNKNOWN
         attributes[_KEY] = origin
     return origin
@@ -190,5 +218,8 @@ def _on_refresh(state: Any, context: Any, keys: Iterable[str] | None) -> None:
 
 
 def _on_expire(state: Any, keys: Iterable[str] | None) -> None:
+    if values := vars(state).get(LAST_VALUES):
+        for key in list(values) if keys is None else keys:
+            values.pop(key, None)
     if (origins := vars(state).get(_KEY)) is not None:
         origins.update(dict.fromkeys(state.manager if keys is None else keys, PLAIN))
