@@ -9,9 +9,11 @@ import threading
 import asyncpg
 import psycopg
 import pytest
+import sqlalchemy
 from conftest import TIMEOUT
 from databases import EFFECT, on
 from databases import way as way
+from sqlalchemy.ext.asyncio import AsyncSession
 from test_db_joining import Failed, Shop
 
 import leasehold
@@ -249,3 +251,59 @@ async def test_the_end_of_an_idle_transaction_is_reported(way, caplog, writes_af
         await way.perform(way.client("memory:").idempotent("pay", db=way.db, max_idle="1s"), work)
     await way.until(lambda: "LH0573" in caplog.text)
     assert way.server.effects == 0
+
+
+@on("async_session-postgres", "async_psycopg-postgres")
+async def test_tasks_that_take_turns_with_inner_locks_are_no_mistake(way, caplog):
+    client = way.client("memory:")
+
+    async def book(account):
+        for _ in range(2):
+            async with client.lock(account, db=way.db):
+                await way.execute(EFFECT)
+
+    async def work(lease):
+        await asyncio.gather(book("a"), book("b"))
+
+    await asyncio.wait_for(way.perform(client.idempotent("pay", db=way.db), work), TIMEOUT)
+    assert (way.server.effects, caplog.text) == (4, "")
+
+
+@on("async_session-postgres", "async_psycopg-postgres")
+async def test_the_commit_waits_for_the_inner_lock_of_a_task_without_a_warning(way, caplog):
+    client = way.client("memory:")
+    tasks = []
+    has_lock = asyncio.Event()
+
+    async def book():
+        async with client.lock("account", db=way.db):
+            has_lock.set()
+            await way.execute(EFFECT)
+
+    async def work(lease):
+        tasks.append(asyncio.create_task(book()))
+        await has_lock.wait()
+
+    await asyncio.wait_for(way.perform(client.idempotent("pay", db=way.db), work), TIMEOUT)
+    await tasks[0]
+    assert (way.server.effects, caplog.text) == (1, "")
+
+
+@on("async_session-postgres")
+async def test_a_task_that_has_moved_on_to_another_session_does_not_delay_the_commit(way, caplog):
+    tasks = []
+    has_booked = asyncio.Event()
+
+    async def book_and_audit():
+        await way.execute(EFFECT)
+        has_booked.set()
+        async with AsyncSession(way.engine) as other:
+            await other.execute(sqlalchemy.text("LOCK TABLE effects"))
+
+    async def work(lease):
+        tasks.append(asyncio.create_task(book_and_audit()))
+        await has_booked.wait()
+
+    await asyncio.wait_for(Shop(way).pay(work), TIMEOUT)
+    await tasks[0]
+    assert (way.server.effects, caplog.text) == (1, "")

@@ -296,6 +296,10 @@ class Link(ABC):
         """Whether a framework's connection has broken, perhaps during one of the caller's own statements."""
         return False
 
+    def is_other_facade(self, subject: object) -> bool:
+        """Returns whether an object is an async session or connection of SQLAlchemy that is not this link's."""
+        return False
+
     def translated_schemas(self) -> list[str]:
         """Returns the schemas into which the framework moves the user's tables, but not ours."""
         return []

@@ -34,7 +34,7 @@ async def settle(link: Link, connection: Any) -> None:
 def _is_busy(link: Link, connection: Any) -> bool:
     if link.outer is not None and link.outer.senders:
         own = current_task()
-        return any(task is not own and _awaits_sqlalchemy(task) for task in link.outer.senders)
+        return any(task is not own and _awaits_statement(task, link) for task in link.outer.senders)
     # A bare connection does not show its statements, but asyncpg and psycopg each have a mutex for them.
     if (section := getattr(connection, "_stmt_exclusive_section", None)) is not None:
         return bool(section._acquired)
@@ -43,10 +43,17 @@ def _is_busy(link: Link, connection: Any) -> bool:
     return mutex is not None and bool(mutex.locked() or getattr(mutex, "_waiters", None))
 
 
-def _awaits_sqlalchemy(task: Any) -> bool:
+def _awaits_statement(task: Any, link: Link) -> bool:
+    """A task in a step of Leasehold, or in a statement of another session, may be waiting for this very commit."""
     coroutine = task.get_coro()
+    is_in_sqlalchemy = False
     while (frame := getattr(coroutine, "cr_frame", None)) is not None:
-        if str(frame.f_globals.get("__name__")).startswith("sqlalchemy."):
-            return True
+        module = str(frame.f_globals.get("__name__"))
+        if module == "leasehold._db.sqlalchemy":
+            return False
+        if module.startswith("sqlalchemy."):
+            is_in_sqlalchemy = True
+            if link.is_other_facade(frame.f_locals.get("self")):
+                return False
         coroutine = coroutine.cr_await
-    return False
+    return is_in_sqlalchemy

@@ -66,6 +66,11 @@ class Alchemy(BlockingLink):
     def is_lost(self) -> bool:
         return bool(self._connection.invalidated)
 
+    def is_other_facade(self, subject: object) -> bool:
+        if hasattr(subject, "sync_session"):
+            return subject is not self._facade
+        return getattr(subject, "sync_connection", self._connection) is not self._connection
+
     def translated_schemas(self) -> list[str]:
         translation = self._connection.get_execution_options().get("schema_translate_map") or {}
         return [schema for schema in translation.values() if schema is not None]
