@@ -141,6 +141,8 @@ final class Native {
 
     static native byte[] newTransaction(long handle, byte[] request);
 
+    static native byte[] nestTransaction(long handle, byte[] request);
+
     static native byte[] newSweep(long handle, byte[] request);
 
     static native byte[] newLookupTransaction(long handle, byte[] request);

@@ -80,7 +80,14 @@ final class Transaction {
                 .duration(subject.waitFor()).flag(again != null).text(again == null ? null : again.fingerprint())
                 .text(again == null ? null : again.canonical());
         Reply created = Native.invoke(Native::newTransaction, subject.lease().handle(), request);
-        return new Transaction(created, connection, boundaries);
+        Transaction transaction = new Transaction(created, connection, boundaries);
+        List<Transaction> around = WorkScope.runningWork();
+        if (!around.isEmpty()) {
+            Request handles = new Request().number(around.size());
+            around.forEach(outer -> handles.number(outer.handle));
+            Native.invoke(Native::nestTransaction, transaction.handle, handles);
+        }
+        return transaction;
     }
 
     static Transaction ofSweep(Connection connection, Boundaries boundaries) throws SQLException {

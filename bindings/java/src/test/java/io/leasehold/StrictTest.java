@@ -76,6 +76,18 @@ class StrictTest extends WithClients {
     }
 
     @Test
+    void theResultOfAnInnerCallStopsTheOuterCommitAlthoughItsErrorIsCaught() throws Exception {
+        try (Ledger ledger = new Ledger("sqlite"); Ledger elsewhere = new Ledger("sqlite")) {
+            DatabaseCall inner = strict.idempotent("inner").in(elsewhere.source());
+            assertRefused("LH0522", () -> strict.idempotent("outer").in(ledger.source()).run((lease, connection) -> {
+                assertRefused("LH0522", () -> inner.run((innerLease, second) -> "x".repeat(70_000)));
+                return Ledger.book(connection);
+            }));
+            assertThat(ledger.effects()).isZero();
+        }
+    }
+
+    @Test
     void aLockThatEndsBeforeTheCommitRollsTheWorkBack() throws Exception {
         try (Ledger ledger = new Ledger("sqlite")) {
             DatabaseCall payment = strict.idempotent("pay:1").in(ledger.source());
