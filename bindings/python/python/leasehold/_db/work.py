@@ -9,7 +9,7 @@ from typing import NamedTuple, TypeAlias
 
 from leasehold import _native, _signals
 from leasehold._db import django_watch, owners, pending
-from leasehold._db.failures import describe
+from leasehold._db.failures import describe, mysql_number
 from leasehold._db.kept import KeptLocks
 from leasehold._db.link import EndStep, Link, Purpose, only_logged, run_end_steps
 from leasehold._db.lock_block import Block, release
@@ -194,7 +194,8 @@ class Work(owners.Owner):
             self.link.after_work()
             json = None if encode is None else encode()
             self.is_running = False
-            if self.link.is_async:
+            # Inside other work, a running statement may be one that the outer work awaits.
+            if self.link.is_async and self.parent is None:
                 await pending.settle(self.link, self.connection)
         except BaseException as error:
             await self.abort(error)
@@ -306,6 +307,8 @@ class Work(owners.Owner):
             await owners.wait_for_nested(self)
         finally:
             self.is_running = False
+            if number := mysql_number(error):
+                self._phases.transaction.diagnose(None, number, "")
             end = await self._phases.run("abort")
             if end.text and sys.version_info >= (3, 11):
                 error.add_note(f"leasehold: {end.text}")
