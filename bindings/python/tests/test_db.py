@@ -12,7 +12,7 @@ import pymysql
 import pytest
 import sqlalchemy
 from conftest import TIMEOUT, is_free
-from databases import ASYNC_DRIVERS, EFFECT, each, on
+from databases import ASYNC_DRIVERS, CONNECT, EFFECT, each, on
 from databases import way as way
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker
@@ -168,6 +168,31 @@ async def test_a_connection_in_autocommit_mode_gets_a_transaction_and_keeps_its_
     await shop.pay()
     await shop.book()
     assert way.server.effects == 2
+
+
+@on("driver-mysql", "driver-mariadb")
+async def test_the_loser_of_a_deadlock_is_not_told_that_it_may_have_committed(way, client, caplog):
+    way.server.sql("INSERT INTO leasehold_fence VALUES ('0', 1), ('1', 1)")
+    both_locked = threading.Barrier(2, timeout=TIMEOUT)
+
+    def pay(own):
+        with CONNECT["pymysql"](**way.server.login, autocommit=True) as connection:
+
+            @client.idempotent(lambda: f"pay:{own}", db=connection)
+            def lock_rows():
+                lock_row = "SELECT token FROM leasehold_fence WHERE resource = %s FOR UPDATE"
+                connection.cursor().execute(lock_row, [str(own)])
+                both_locked.wait()
+                connection.cursor().execute(lock_row, [str(1 - own)])
+
+            lock_rows()
+
+    with ThreadPoolExecutor(2) as threads:
+        calls = [threads.submit(pay, own) for own in (0, 1)]
+    (error,) = [call.exception() for call in calls if call.exception()]
+    assert error.args[0] == pymysql.constants.ER.LOCK_DEADLOCK
+    assert not hasattr(error, "__notes__")
+    assert "LH0567" not in caplog.text
 
 
 @on("driver-postgres", "driver-mysql", "driver-sqlite")
