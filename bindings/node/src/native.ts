@@ -62,6 +62,7 @@ export type Operation =
   | "stopListeningToLog"
   | "takeLogRecords"
   | "newTransaction"
+  | "nestTransaction"
   | "newSweep"
   | "newForget"
   | "keepLease"

@@ -215,6 +215,18 @@ export function testStrictOnce() {
     assert.equal(await countEffects(database), 1);
   });
 
+  test("the result of an inner call stops the outer commit, although its error is caught", async (t) => {
+    const database = await postgres(t);
+    const client = strictClientOf(t);
+    const paying = client.idempotent("outer", { db: database.db }).run(async (_, tx) => {
+      await addEffect(tx);
+      const inner = client.idempotent("inner", { db: tx }).run(() => "x".repeat(100_000));
+      await assert.rejects(inner, mistake("LH0522"));
+    });
+    await assert.rejects(paying, mistake("LH0522"));
+    assert.equal(await countEffects(database), 0);
+  });
+
   test("an ORM that lacks a hook is reported, and strict runs no work on it", async (t) => {
     const { orm, book, booked, client } = await openOrm(t, postgres, "kysely");
     // The connections of this imagined version have no `streamQuery`.

@@ -3,7 +3,7 @@
 import { onAbort } from "../abort";
 import { BusyError, databaseError, nameLock } from "../errors";
 import type { Grant, Held, NamedToken } from "../grant";
-import { type Reply, Request } from "../message";
+import { Request } from "../message";
 import { reportAfter } from "../mistakes";
 import { invoke, NO_HANDLE } from "../native";
 import type { Adapter } from "./adapter";
@@ -16,6 +16,7 @@ import type { Pool } from "./pool";
 import { recognize } from "./recognize";
 import { Scope, scopeOn } from "./scope";
 import type { PoolWait } from "./session";
+import { currentWork } from "./work-context";
 
 /** The engine only ever lowers the idle limit of a connection, so this leaves it as it is. */
 const NO_IDLE_LIMIT_MILLIS = 24 * 86_400_000;
@@ -63,11 +64,24 @@ function poolWait(grant: Grant, use: Use): PoolWait | undefined {
   return { name: grant.locks[0].name, millis, own: use.wait };
 }
 
-/** The reply has the handle of the transaction, and then its `maxIdle`. */
-function newTransaction<T>(grant: Grant, { pool, maxIdle, wait }: Use, isJoined: boolean, { again }: Plan<T>): Reply {
-  const request = describeDriver(pool).flag(isJoined).duration(maxIdle).duration(wait);
+interface Created {
+  readonly handle: number;
+  readonly maxIdle: number | undefined;
+}
+
+/** Creates the engine's transaction, and tells it of the work around it, whose commit its mistakes also stop. */
+function newTransaction<T>(grant: Grant, use: Use, isJoined: boolean, { again }: Plan<T>): Created {
+  const request = describeDriver(use.pool).flag(isJoined).duration(use.maxIdle).duration(use.wait);
   request.flag(again !== undefined).text(again?.fingerprint);
-  return invoke("newTransaction", grant.handle, request.text(undefined));
+  const created = invoke("newTransaction", grant.handle, request.text(undefined));
+  const handle = created.number();
+  const around = currentWork()?.openTransactions() ?? [];
+  if (around.length > 0) {
+    const handles = new Request().number(around.length);
+    around.forEach((outer) => handles.number(outer));
+    invoke("nestTransaction", handle, handles);
+  }
+  return { handle, maxIdle: created.duration() };
 }
 
 function newScope(outer: Outer, transaction: Transaction, parent: Scope | undefined, { site }: Use, held: Held): Scope {
@@ -158,9 +172,9 @@ async function complete<T>({ outer, transaction }: Scope, plan: Plan<T>, work: (
 export async function transact<T>(grant: Grant, use: Use, plan: Plan<T>): Promise<Outcome<T>> {
   const wait = poolWait(grant, use);
   const created = newTransaction(grant, use, false, plan);
-  const transaction = await Transaction.connect(use.pool, created.number(), wait, grant.signal);
+  const transaction = await Transaction.connect(use.pool, created.handle, wait, grant.signal);
   const { session } = transaction;
-  const outer = new Outer(transaction, created.duration() ?? NO_IDLE_LIMIT_MILLIS);
+  const outer = new Outer(transaction, created.maxIdle ?? NO_IDLE_LIMIT_MILLIS);
   const scope = newScope(outer, transaction, undefined, use, grant);
   const stopAbandoning = plan.abandoned && onAbort(plan.abandoned, session.destroy);
   const work = async (): Promise<T> => {
@@ -194,7 +208,7 @@ export async function join<T>(parent: Scope, grant: Grant, use: Use, plan: Plan<
   const held = plan.held ?? grant;
   // The idle limit is that of the outermost work, which joined work must not shorten.
   const joinedUse = { ...use, maxIdle: NO_IDLE_LIMIT_MILLIS };
-  const transaction = new Transaction(newTransaction(grant, joinedUse, true, plan).number(), outer.session);
+  const transaction = new Transaction(newTransaction(grant, joinedUse, true, plan).handle, outer.session);
   const scope = newScope(outer, transaction, parent, use, held);
   const undoJoined = outer.mark();
   const work = async (): Promise<T> => {
