@@ -89,7 +89,8 @@ function isOutage(error) {
     error instanceof StoreError ||
     error instanceof LeaseLostError ||
     /^(ECONN|EHOSTUNREACH|ENETUNREACH|ENOTFOUND|EAI_AGAIN|EPIPE|ETIMEDOUT|08|53|57P)/.test(error?.code) ||
-    /^Connection terminated|is not queryable$|when trying to connect$/.test(error?.message)
+    /^Connection terminated|is not queryable$|when trying to connect$/.test(error?.message) ||
+    /the pool had no free connection/.test(error?.message) // Leasehold's ConfigError for a pool that stays full
   );
 }
 
