@@ -83,7 +83,8 @@ final class LoadedObjects implements SpringScope.LoadedData {
         for (LoadedEntities session : sessions) {
             session.findStaleUse().ifPresent(use -> Reports.ofTransaction(use.mistake(), moment, isStrict, title,
                     Map.of("function", title, use.detail(), use.subject(), "cause", use.cause(),
-                            "advice", "load it only under the lock, and set spring.jpa.open-in-view=false")));
+                            "advice", "load it only under the lock, and not in a caller's transaction or with"
+                                    + " spring.jpa.open-in-view")));
         }
     }
 
