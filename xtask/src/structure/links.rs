@@ -9,11 +9,16 @@ use crate::sources::{self, Files};
 
 /// Defines the error codes, as `NAME = 12;`.
 const CODES: &str = "crates/core/src/code.rs";
+/// Defines the codes of mistakes, as `Name = 512, ..`.
+const MISTAKES: &str = "crates/leasehold/src/mistakes/catalogue.rs";
 
 pub(super) fn check(root: &Path, files: &Files) -> Result<Vec<String>> {
-    let tokens = sources::tokens(CODES, super::required(files, CODES)?)?;
-    let definitions = tokens.windows(3).filter(|tokens| tokens[0] == "=" && tokens[2] == ";");
-    let codes: Vec<u32> = definitions.filter_map(|tokens| tokens[1].parse().ok()).collect();
+    let mut codes: Vec<u32> = Vec::new();
+    for (path, end) in [(CODES, ";"), (MISTAKES, ",")] {
+        let tokens = sources::tokens(path, super::required(files, path)?)?;
+        let definitions = tokens.windows(3).filter(|tokens| tokens[0] == "=" && tokens[2] == end);
+        codes.extend(definitions.filter_map(|tokens| tokens[1].parse::<u32>().ok()));
+    }
     let mut problems = Vec::new();
     for (path, text) in files.iter().filter(|(path, _)| path.ends_with(".md")) {
         let line = |offset: usize| text[..offset].matches('\n').count() + 1;
@@ -35,7 +40,7 @@ pub(super) fn check(root: &Path, files: &Files) -> Result<Vec<String>> {
         for (at, _) in text.match_indices("LH") {
             let code = text.get(at + 2..at + 6).and_then(|digits| digits.parse::<u32>().ok());
             if let Some(code) = code.filter(|code| !codes.contains(code)) {
-                problems.push(format!("{path}:{}: {CODES} has no LH{code:04}", line(at)));
+                problems.push(format!("{path}:{}: no error or mistake has LH{code:04}", line(at)));
             }
         }
     }
@@ -96,9 +101,11 @@ mod tests {
     fn reports_missing_files_headings_and_error_codes() {
         let root = tempfile::tempdir().unwrap();
         std::fs::write(root.path().join("b.md"), "# One `law`, one place\n").unwrap();
-        let page = "[a](b.md#one-law-one-place) [b](https://example.org/x) `[c](code.md)` LH0031 LHxxxx\n\
+        let page = "[a](b.md#one-law-one-place) [b](https://example.org/x) `[c](code.md)` LH0031 LH0501 LHxxxx\n\
                     [d](b.md#two)\n![e](c.png)\nLH0032\n";
-        let files = sources::fixture(&[("a.md", page), (CODES, "codes! { A = 1; B = 31; }")]);
+        let mistakes = r#"catalogue! { C = 501, "c", "text"; }"#;
+        let files =
+            sources::fixture(&[("a.md", page), (CODES, "codes! { A = 1; B = 31; }"), (MISTAKES, mistakes)]);
         let problems = check(root.path(), &files).unwrap();
         assert_eq!(
             problems.iter().map(|problem| &problem[..6]).collect::<Vec<_>>(),
@@ -111,7 +118,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         std::fs::write(root.path().join("b.rs"), "fn lease_is_lost() {}").unwrap();
         let page = "[`lease_is_lost`](b.rs) [`sys`](b.rs) [`MAX_TTL`](b.rs)\n[`lease_is`](b.rs)\n";
-        let files = sources::fixture(&[("a.md", page), (CODES, "")]);
+        let files = sources::fixture(&[("a.md", page), (CODES, ""), (MISTAKES, "")]);
         assert_eq!(check(root.path(), &files).unwrap(), ["a.md:2: b.rs has no function `lease_is`"]);
     }
 }
