@@ -22,7 +22,7 @@ current_setting('idle_in_transaction_session_timeout') AS idle OFFSET 0) AS sett
 
 /// The session remembers its own values, so several calls in one transaction may restore them in any order.
 const MYSQL_SAVE: &str = "\
-SET @leasehold_wait = CAST(COALESCE(@leasehold_wait, @@SESSION.innodb_lock_wait_timeout) AS UNSIGNED), \
+@leasehold_wait = CAST(COALESCE(@leasehold_wait, @@SESSION.innodb_lock_wait_timeout) AS UNSIGNED), \
 @leasehold_idle = CAST(COALESCE(@leasehold_idle, @@SESSION.wait_timeout) AS UNSIGNED)";
 /// Is 1 if the session's own wait was within our limit, as it is by default. That leaves nothing for [`restore_wait`] to do.
 ///
@@ -89,11 +89,18 @@ impl Limits {
         Ok(Upserted { writer, values: cells.take(values.len()).collect() })
     }
 
-    /// Applies both limits to a session of MySQL.
-    pub(super) async fn set_on_mysql<D: Database>(self, session: &mut Session<'_, D>) -> Outcome<(), D> {
+    /// Applies both limits to a session of MySQL. `joined` is the run of work that joins a transaction.
+    pub(super) async fn set_on_mysql<D: Database>(
+        self,
+        session: &mut Session<'_, D>,
+        joined: Option<&str>,
+    ) -> Outcome<(), D> {
+        let note_first = joined
+            .map(|run| format!("@leasehold_first = IF(@leasehold_idle IS NULL, '{run}', @leasehold_first), "))
+            .unwrap_or_default();
         // To MySQL, the least of a signed and an unsigned number is a decimal, which these variables refuse.
         let set = format!(
-            "{MYSQL_SAVE}, \
+            "SET {note_first}{MYSQL_SAVE}, \
              SESSION innodb_lock_wait_timeout = CAST(LEAST(@@SESSION.innodb_lock_wait_timeout, {}) AS UNSIGNED), \
              SESSION wait_timeout = CAST(LEAST(@@SESSION.wait_timeout, {}) AS UNSIGNED)",
             millis(self.wait).div_ceil(1000),
@@ -121,6 +128,20 @@ pub(super) async fn restore<D: Database>(session: &mut Session<'_, D>) -> Outcom
         session.change(&statement, &[]).await?;
     }
     Ok(())
+}
+
+/// Restores the limits of a session of MySQL after the joined work of `run` has failed, if that work was the first to set them.
+///
+/// Otherwise the idle limit stays, because the transaction has other work, which restores it at the end.
+pub(super) async fn restore_if_first<D: Database>(session: &mut Session<'_, D>, run: &str) -> Outcome<(), D> {
+    let is_first = format!("@leasehold_first = '{run}'");
+    let set = format!(
+        "SET {MYSQL_RESTORE_WAIT}, \
+         SESSION wait_timeout = CAST(COALESCE(IF({is_first}, @leasehold_idle, NULL), @@SESSION.wait_timeout) AS UNSIGNED), \
+         @leasehold_wait = IF({is_first}, NULL, @leasehold_wait), \
+         @leasehold_idle = IF({is_first}, NULL, @leasehold_idle)"
+    );
+    session.change(&set, &[]).await.map(drop)
 }
 
 /// Returns the statement that restores the session's own limits, if those of Leasehold outlast a transaction. An ORM gives

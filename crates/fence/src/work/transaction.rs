@@ -178,7 +178,8 @@ impl Transaction {
             Dialect::Postgres => {}
             Dialect::MySql => {
                 self.is_limited = true;
-                limits.set_on_mysql(session).await?;
+                let joined = if self.plan.is_joined { Some(self.plan.run.as_str()) } else { None };
+                limits.set_on_mysql(session, joined).await?;
             }
             Dialect::Sqlite => sqlite_file::lock(session, self.plan.row.is_some()).await?,
         }
@@ -584,6 +585,10 @@ impl Transaction {
                 }
             }
             self.is_begun = false;
+        }
+        if self.plan.is_joined && self.is_limited {
+            self.is_damaged |= limits::restore_if_first(session, &self.plan.run).await.is_err();
+            self.is_limited = false;
         }
         self.restore(session).await;
     }

@@ -82,6 +82,7 @@ async fn check_innodb(place: &Place) {
     check_any_database(place, keys).await;
     first_run_takes_round_trips(place, keys, [(Kind::Call, 10), (Kind::Lock, 10), (Kind::Job, 12)]).await;
     work_has_the_callers_wait_on_innodb(place, keys).await;
+    idle::failed_joined_work_restores_only_a_limit_that_it_was_first_to_set(place, keys).await;
     snapshots::inner_lock_sees_its_last_holder_if_the_outer_work_was_fresh(place, keys).await;
     snapshots::fresh_work_is_still_fenced(place, keys).await;
     schemas::work_that_uses_another_database_is_refused(place, keys).await;

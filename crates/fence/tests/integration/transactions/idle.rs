@@ -70,3 +70,33 @@ pub(super) async fn work_that_the_client_has_ended_sends_nothing_more(place: &Pl
     assert_eq!(db.sent, [""; 0]);
     assert!(!call.transaction.is_clean());
 }
+
+pub(super) async fn failed_joined_work_restores_only_a_limit_that_it_was_first_to_set(
+    place: &Place,
+    keys: &mut Keys,
+) {
+    let db = &mut Db::connect(place).await;
+    db.run("SET SESSION wait_timeout = 3600, innodb_lock_wait_timeout = 600").await;
+    let limits = "SELECT CAST(CONCAT(@@wait_timeout, ' ', @@innodb_lock_wait_timeout) AS CHAR)";
+    for is_joined in [false, true] {
+        if is_joined {
+            db.run("BEGIN").await;
+        }
+        let mut outer = Call::new(Kind::Call, &keys.fresh(), is_joined, db);
+        outer.work(db).await;
+        for succeeds in [false, true] {
+            let mut inner = Call::new(Kind::Lock, &keys.fresh(), true, db);
+            inner.work(db).await;
+            if succeeds {
+                inner.close(db).await.unwrap();
+            } else {
+                inner.abort(db).await;
+                assert!(inner.transaction.is_clean());
+            }
+            assert_eq!(db.value(limits).await, "120 600");
+        }
+        outer.abort(db).await;
+        assert_eq!(db.value(limits).await, "3600 600");
+        db.run("ROLLBACK").await;
+    }
+}
