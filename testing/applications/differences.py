@@ -179,6 +179,12 @@ DIFFERENCES = [
         excuses=("lost update",),
     ),
     Difference(
+        "A lock without `db` refreshes no entity.",
+        "LH0547",
+        java.writes_earlier_entity_under_plain_lock,
+        excuses=("lost update",),
+    ),
+    Difference(
         "A repeat gets plain data instead of an instance of a class.",
         "LH0525",
         lambda shape, _: "call" in shape.calls and shape.option("result") in node.INSTANCES,

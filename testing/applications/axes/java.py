@@ -28,6 +28,7 @@
 
 from collections.abc import Callable
 
+from frameworks import Framework
 from shapes import Habit, Shape, Step, sample, step
 
 JPA = ("spring-jpa",)
@@ -53,6 +54,11 @@ def would_commit_failure(shape: Shape) -> bool:
 def reads_filtered_collection(shape: Shape) -> bool:
     is_read = shape.option("invoices") is not None or shape.option("debit") == "of an invoice"
     return is_read and shape.option("earlier read") in ("filtered collection", "filtered join fetch")
+
+
+def writes_earlier_entity_under_plain_lock(shape: Shape, framework: Framework) -> bool:
+    has_entity = framework.name in JPA and shape.option("earlier read") is not None and _keeps_entities(shape)
+    return has_entity and shape.calls[-1] == "plain lock"
 
 
 def _is_postgres(shape: Shape) -> bool:

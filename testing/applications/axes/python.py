@@ -72,6 +72,13 @@ def _entity(form: str, frameworks: Sequence[str], fits: Callable[[Shape], bool] 
     return Habit("result", form, frameworks, fits, last=[step("give_entity", form=form, receipt="{receipt}")])
 
 
+def _can_read_entity_afterwards(shape: Shape) -> bool:
+    """An enclosing lock's or job's commit expires the entity, as any commit does, so reading it needs a transaction."""
+    if shape.option("session") == "autobegin=False":
+        return shape.calls[0] == "call"
+    return "call" in shape.calls
+
+
 def _has_earlier_object(shape: Shape) -> bool:
     return shape.debits and shape.option("earlier read") is not None
 
@@ -261,8 +268,8 @@ _CONTEXTS = [
 _ENDINGS = [
     *map(_result, ("dict", "tuple", "dataclass", "Pydantic model", "large text")),
     *map(_result, ("undeclared Pydantic model", "undeclared Decimal")),
-    _entity("entity for a model", ORMS, lambda shape: "call" in shape.calls),
-    _entity("entity for a codec", ORMS, lambda shape: "call" in shape.calls),
+    _entity("entity for a model", ORMS, _can_read_entity_afterwards),
+    _entity("entity for a codec", ORMS, _can_read_entity_afterwards),
     _entity("mapped dataclass", SQLALCHEMY, lambda shape: shape.calls[0] == "call"),
     _entity("SQLModel table", SQLALCHEMY, lambda shape: shape.calls[0] == "call"),
     _entity("undeclared entity", DJANGO),
