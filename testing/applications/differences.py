@@ -168,6 +168,11 @@ DIFFERENCES = [
         lambda shape, framework: shape.option("ending") == "rollback" and framework.name == "knex",
     ),
     Difference(
+        "In Node.js, `db` refuses an ORM's object for a nested transaction, which Leasehold has not handed out.",
+        "only the work's own tx can be db",
+        lambda shape, _: shape.work == "own transaction" and shape.option("queries") == "failed inner lock",
+    ),
+    Difference(
         "A lock cannot reload a collection of JPA whose filter it does not know.",
         "LH0546",
         lambda shape, _: java.reads_filtered_collection(shape),

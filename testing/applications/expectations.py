@@ -54,9 +54,17 @@ def may_conflict(shape: Shape, framework: Framework, error: str) -> bool:
     if shape.isolation == "serializable" and shape.habits:
         # A habit may read a whole table.
         return True
+    has_snapshot = shape.isolation in ("repeatable read", "serializable")
+    if (
+        shape.database != "postgres"
+        and has_snapshot
+        and shape.work == "failed savepoint"
+        and shape.after == "statement"
+    ):
+        # The application's own savepoint undoes a note, and InnoDB then locks that gap against the others' later notes.
+        return True
     if shape.keys == "unrelated" and not shape.has_tenants:
         return False
-    has_snapshot = shape.isolation in ("repeatable read", "serializable")
     waits_in_transaction = _begins_before_call(shape, framework) or len(shape.calls) > 1
     return has_snapshot and waits_in_transaction
 

@@ -113,8 +113,10 @@ class _Callers:
             return
         if any(habit.conflict and re.search(habit.conflict, outcome.error) for habit in shape.habits):
             return
-        if CONFLICT.search(outcome.error):
-            has_cause = expectations.may_conflict(shape, self._framework, outcome.error)
+        # The conflict of an unawaited query is an event. The work then fails, because it cannot commit.
+        causes = [outcome.error, *outcome.events] if "aborted the transaction" in outcome.error else [outcome.error]
+        if conflict := next(filter(CONFLICT.search, causes), None):
+            has_cause = expectations.may_conflict(shape, self._framework, conflict)
             assert has_cause, f"a conflict without a cause: {outcome.error}"
             return
         if shape.strict and differences.mistakes_in([outcome.error]):

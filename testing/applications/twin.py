@@ -54,8 +54,9 @@ class _Comparison:
         if differences.refusal_in(outcome.error, self._listed):
             self._check_rollback(ours)
             return alone
+        has_caught_refusal = any(differences.refusal_in(event, self._listed) for event in outcome.events)
         for part, (expected, found) in _parts(plain, ours).items():
-            if found != expected:
+            if found != expected and not (part == "events" and has_caught_refusal):
                 complaint = f"the {part} with a plain transaction: {expected}; with db: {found}"
                 self._excuse(part, ours, alone, complaint)
         assert outcome.error or outcome.receipt or not _outcome_of(plain).receipt, "the result has lost its receipt"

@@ -9,6 +9,8 @@ import type { AnyAdapter } from "./orm-transaction";
 import type { Pool } from "./pool";
 
 /** Each ORM's objects and its transactions have these methods. */
+const ONLY_OWN_TX = "of open transactions, only the work's own tx can be db";
+
 const ORMS = [
   { name: "Prisma", adapter: "fromPrisma(prisma)", methods: ["$queryRawUnsafe"] },
   { name: "Drizzle", adapter: "fromDrizzle(db)", methods: ["$with", "select"] },
@@ -38,7 +40,7 @@ export function recognize(value: unknown, label: string): Pool {
   if (orm) {
     throw databaseError(
       `${label} is an object of ${orm.name}, which needs its adapter: write ${orm.adapter}`,
-      "import the adapter from leasehold; of open transactions, only the work's own tx can be db",
+      `import the adapter from leasehold; ${ONLY_OWN_TX}`,
     );
   }
   if (hasMethods(value, "transaction", "execute")) {
@@ -47,6 +49,6 @@ export function recognize(value: unknown, label: string): Pool {
   const reason = hasMethods(value, "connect", "query") ? "; a single connection may be in another transaction" : "";
   throw databaseError(
     `${label} must be a pool of pg or mysql2, or an ORM's adapter, not ${describe(value)}${reason}`,
-    "pass new pg.Pool(...) or mysql.createPool(...), and run the work's queries on its second argument",
+    `pass new pg.Pool(...) or mysql.createPool(...), and run the work's queries on its second argument; ${ONLY_OWN_TX}`,
   );
 }
