@@ -8,9 +8,9 @@ import { driverPool } from "./drivers";
 import type { AnyAdapter } from "./orm-transaction";
 import type { Pool } from "./pool";
 
-/** Each ORM's objects and its transactions have these methods. */
 const ONLY_OWN_TX = "of open transactions, only the work's own tx can be db";
 
+/** Each ORM's objects and its transactions have these methods. */
 const ORMS = [
   { name: "Prisma", adapter: "fromPrisma(prisma)", methods: ["$queryRawUnsafe"] },
   { name: "Drizzle", adapter: "fromDrizzle(db)", methods: ["$with", "select"] },
