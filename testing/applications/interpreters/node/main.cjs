@@ -11,6 +11,7 @@ const { fromPackage } = require("./modules.cjs");
 const { describeError } = require("./values.cjs");
 
 const { connect, setLogger } = fromPackage(".");
+const { flushLog } = fromPackage("./dist/log.js");
 
 const log = [];
 setLogger({ warn: (line) => log.push(`WARN ${line}`), error: (line) => log.push(`ERROR ${line}`) });
@@ -43,8 +44,9 @@ async function main() {
     const request = JSON.parse(line);
     await prepareLibraries(request);
     const callers = await Promise.all(request.callers.map((steps) => serve(request, steps)));
-    // The engine's log lines arrive as events.
     await setImmediate();
+    // The engine's log lines arrive as events, which may be late on a busy machine.
+    flushLog();
     console.log(JSON.stringify({ callers, log: log.splice(0) }));
   }
 }
