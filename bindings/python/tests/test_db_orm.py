@@ -365,6 +365,14 @@ async def load_200_customers(bank):
     return await bank.call(lambda: bank.session.scalars(query).all())
 
 
+async def load_200_customers_and_lock_ten_times(bank):
+    customers = await load_200_customers(bank)
+    for _ in range(10):
+        async with bank.lock():
+            pass
+    return customers
+
+
 @pytest.mark.parametrize("is_joined", [False, True])
 @blocking
 async def test_locking_each_loaded_object_in_turn_reads_few_rows(way, is_joined):
@@ -387,10 +395,7 @@ async def test_locking_each_loaded_object_in_turn_reads_few_rows(way, is_joined)
 @blocking
 async def test_objects_that_many_locks_have_expired_show_a_bulk_update(way):
     bank = Bank(way)
-    customers = await load_200_customers(bank)
-    for _ in range(10):
-        async with bank.lock():
-            pass
+    customers = await load_200_customers_and_lock_ten_times(bank)
     async with bank.lock():
         way.db.execute(sa.update(Customer).values(charged=Customer.charged + 3))
     way.db.close()
@@ -400,10 +405,7 @@ async def test_objects_that_many_locks_have_expired_show_a_bulk_update(way):
 @on("async_session-postgres")
 async def test_an_async_session_replaces_only_the_objects_that_have_changed(way):
     bank = Bank(way)
-    customers = await load_200_customers(bank)
-    for _ in range(10):
-        async with bank.lock():
-            pass
+    customers = await load_200_customers_and_lock_ten_times(bank)
     bank.as_other_caller("UPDATE orm_customer SET charged = 10 WHERE id = 150")
     async with bank.lock():
         assert sum(customer.charged for customer in customers) == 10
@@ -412,10 +414,7 @@ async def test_an_async_session_replaces_only_the_objects_that_have_changed(way)
 @blocking
 async def test_objects_that_many_locks_have_expired_have_their_values_after_the_commit(way):
     bank = Bank(way)
-    customers = await load_200_customers(bank)
-    for _ in range(10):
-        async with bank.lock():
-            pass
+    customers = await load_200_customers_and_lock_ten_times(bank)
     async with bank.lock():
         way.db.execute(sa.text("UPDATE orm_customer SET charged = 3 WHERE id = 1"))
         way.db.expire(customers[0], ["charged"])
