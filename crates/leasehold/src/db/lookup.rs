@@ -23,7 +23,7 @@ use super::holder::key_text;
 use super::tenant::Key;
 use crate::jobs::idempotent::stored::Replay;
 use crate::jobs::idempotent::{Idempotent, IdempotentRun};
-use crate::jobs::run::hint::{Approach, Hint};
+use crate::jobs::run::row_lookup::{LookupOptions, RowLookup};
 use crate::markers;
 
 /// How far the begin of a call has got.
@@ -59,24 +59,29 @@ enum Reason {
 /// Asks the lock store for the first time. The call `is_joined` if its connection has an open transaction.
 pub(crate) async fn begin(call: &Idempotent, is_joined: bool) -> Result<Begun> {
     let is_probe = !is_joined && call.may_wait();
-    ask(call, is_joined, Approach { is_probe, overrules_marker: is_joined, waited: Duration::ZERO }, None)
-        .await
+    ask(
+        call,
+        is_joined,
+        LookupOptions { is_probe, overrules_marker: is_joined, waited: Duration::ZERO },
+        None,
+    )
+    .await
 }
 
 async fn ask(
     call: &Idempotent,
     is_joined: bool,
-    approach: Approach,
+    options: LookupOptions,
     since: Option<BootTime>,
 ) -> Result<Begun> {
-    let hint = Arc::new(Hint::new(approach, call.is_forever()));
-    let reason = match Box::pin(call.begin_with(Some(&hint))).await {
+    let row_lookup = Arc::new(RowLookup::new(options, call.is_forever()));
+    let reason = match Box::pin(call.begin_with(Some(&row_lookup))).await {
         Ok(ControlFlow::Continue(run)) => return Ok(Begun::Run(run)),
-        Ok(ControlFlow::Break(remembered)) => match hint.row() {
+        Ok(ControlFlow::Break(remembered)) => match row_lookup.row() {
             Some(run) => Reason::Marked(run),
             None => return call.replay(remembered.as_deref()).map(Begun::Replay),
         },
-        Err(Error::Busy(_)) if approach.is_probe => Reason::Busy,
+        Err(Error::Busy(_)) if options.is_probe => Reason::Busy,
         Err(error @ Error::Busy(_)) if !is_joined => Reason::StillBusy(error),
         Err(error) if is_outage(&error) => Reason::Down(error),
         Err(error) => return Err(error),
@@ -115,7 +120,7 @@ impl Lookup {
             Reason::StillBusy(error) | Reason::Down(error) => return Err(error),
         };
         let waited = call.client().clock().now().since(since);
-        ask(&call, is_joined, Approach { is_probe: false, overrules_marker, waited }, Some(since)).await
+        ask(&call, is_joined, LookupOptions { is_probe: false, overrules_marker, waited }, Some(since)).await
     }
 
     /// Returns whether a finished row is replayed. It is, unless the store says that it was forgotten.

@@ -19,8 +19,8 @@ use super::job::handle::Job;
 use super::once;
 use super::outcome::{Ending, Remembered, Skip};
 use super::policy::Rules;
-use super::run::hint::Hint;
 use super::run::job_run::JobRun;
+use super::run::row_lookup::RowLookup;
 use super::settings::JobOptions;
 use crate::client::Leasehold;
 use crate::config::{LockSettings, OnceAfter, Wait};
@@ -241,14 +241,14 @@ impl Idempotent {
         }
     }
 
-    /// Returns the remembered text of the key's marker, or takes the key's lock. A call with `db` has a `hint`.
+    /// Returns the remembered text of the key's marker, or takes the key's lock. A call with `db` has a `row_lookup`.
     pub(crate) async fn begin_with(
         &self,
-        hint: Option<&Arc<Hint>>,
+        row_lookup: Option<&Arc<RowLookup>>,
     ) -> Result<ControlFlow<Option<String>, IdempotentRun>> {
         let job = self.resolved()?;
         let file = job.file();
-        let busy = match job.begin_as(job.spec(&file)?.with_hint(hint), &file).await? {
+        let busy = match job.begin_as(job.spec(&file)?.with_row_lookup(row_lookup), &file).await? {
             ControlFlow::Continue(run) => {
                 return Ok(ControlFlow::Continue(IdempotentRun { run, request: self.request.clone() }));
             }

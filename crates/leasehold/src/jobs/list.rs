@@ -15,7 +15,7 @@ use leasehold_core::{Error, LockName, Marker, Result, StoreUrl, Token};
 
 use self::status::AGE_TOLERANCE;
 pub use self::status::{Blocker, DAYS, Day, JobState, JobStatus, LastAttempt, Storage};
-use self::vanished::Verdict;
+use self::vanished::LastRunState;
 use super::facts::definition::{COMPARED_AT, Definition};
 use super::facts::entry::{self, Dated, Entry, Fact, Names, newer};
 use super::facts::listing::{self, Stored};
@@ -353,7 +353,7 @@ impl Reading {
         if !self.is_free || self.entry.definition.is_none() || self.unrecorded_marker().is_some() {
             return false;
         }
-        matches!(vanished::judge(&self.entry, &self.history, None, false, now), Verdict::Probable(_))
+        matches!(vanished::judge(&self.entry, &self.history, None, false, now), LastRunState::Probable(_))
     }
 
     /// Returns the job, and the facts that its entry lacks.
@@ -395,14 +395,17 @@ impl Reading {
                 |run: &EndedRun| listed.as_ref().is_none_or(|listed| run.ago + AGE_TOLERANCE < listed.ago);
             facts.extend(run.clone().filter(is_new).map(|run| entry.end(run, now)));
         }
-        let verdict =
-            if is_free { vanished::judge(&entry, &history, earlier, repeats, now) } else { Verdict::Fine };
+        let last_run = if is_free {
+            vanished::judge(&entry, &history, earlier, repeats, now)
+        } else {
+            LastRunState::Fine
+        };
         let mut missing_since = None;
-        match verdict {
-            Verdict::Fine => {}
-            Verdict::Missing(since) => missing_since = Some(since),
-            Verdict::Probable(run) => history.failed = Some(run),
-            Verdict::Certain(run) => {
+        match last_run {
+            LastRunState::Fine => {}
+            LastRunState::Missing(since) => missing_since = Some(since),
+            LastRunState::Probable(run) => history.failed = Some(run),
+            LastRunState::Certain(run) => {
                 // A reader that may not write must come to the same verdict next time.
                 missing_since = earlier.and_then(|job| job.missing_since);
                 facts.push(entry.end(run, now));

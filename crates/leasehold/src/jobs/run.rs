@@ -1,7 +1,7 @@
 //! Takes one run of a job from its request to its record. It reads the facts, asks for a decision, and acts on that.
 //!
 //! ```text
-//! Requested --begin--> Started --finish--> Finished, with its record and what follows
+//! Requested --begin--> Started --finish--> FinishedRun, with its record and what follows
 //!                 \--> Skipped --record--> its record
 //! ```
 //!
@@ -19,18 +19,18 @@
 //! | [`started`], [`finish`] | A run at work, and the requests that end it. |
 //! | [`record`] | The history and the list of jobs, after a release or a skip. |
 //! | [`saved`] | A started run that another process finishes. |
-//! | [`library`], [`leases`], [`running`], [`job_run`], [`hint`] | The library's own front end. |
+//! | [`library`], [`leases`], [`running`], [`job_run`], [`row_lookup`] | The library's own front end. |
 
 pub(crate) mod begin;
 pub(crate) mod busy;
 pub(crate) mod claimant;
 pub(crate) mod finish;
-pub(crate) mod hint;
 pub(crate) mod job_run;
 mod leases;
 pub(crate) mod library;
 pub(crate) mod record;
 pub(crate) mod requested;
+pub(crate) mod row_lookup;
 pub(crate) mod running;
 pub(crate) mod saved;
 pub(crate) mod skipped;

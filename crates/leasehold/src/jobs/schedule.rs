@@ -7,9 +7,9 @@
 //! This module does the I/O. The rules are in `decide/scheduler`.
 
 mod firing;
+mod firing_loop;
 mod inbox;
 mod keeper;
-mod lane;
 mod launcher;
 pub(crate) mod lifetime;
 pub(crate) mod local;

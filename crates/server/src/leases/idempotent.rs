@@ -7,7 +7,7 @@ use leasehold::bindings::detached;
 use leasehold::config::exact;
 use leasehold::jobs::idempotent::stored::{Missing, Replay, Stored, Value};
 use leasehold::jobs::idempotent::{Fingerprint, job_options};
-use leasehold::jobs::{Finished, JobSettings, Rules, RunEnd, Runner, Warning, WorkResult};
+use leasehold::jobs::{FinishedRun, JobSettings, Rules, RunEnd, Runner, Warning, WorkResult};
 use leasehold::markers::token_of;
 use leasehold::{Code, Error, LockName, Marker, Owner};
 use leasehold_query::format::host_of;
@@ -96,7 +96,7 @@ impl Leases {
         let end = RunEnd { remembered: stored.text(), ..RunEnd::new(WorkResult::Succeeded, took) };
         let lease = ClientsLease { leases: self, name, handle, is_gone: false };
         // Once the result is stored, a lease that cannot be released keeps nobody waiting for longer than its TTL.
-        let Finished { marked, warning, .. } = run.finish(client, &end, &lease).await;
+        let FinishedRun { marked, warning, .. } = run.finish(client, &end, &lease).await;
         marked?;
         match warning {
             // The client has repeated its release.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold::bindings::detached;
 use leasehold::history::{Outcome, RecordText, SeenRun, SkipReason};
 use leasehold::jobs::{
-    Cause, Finished, HeldLease, PendingRecord, Phase, Recording, Refusal as JobRefusal, Rules, RunEnd,
+    Cause, FinishedRun, HeldLease, PendingRecord, Phase, Recording, Refusal as JobRefusal, Rules, RunEnd,
     RunSpec, Runner, SavedAttempt, Skipped, Warning, WorkResult, find_unclaimed,
 };
 use leasehold::{Busy, Error, LockName, Lost, LostReason, Marker, Owner};
@@ -151,7 +151,7 @@ impl Leases {
         let details = RecordText { started_at, error, ..RecordText::default() };
         let end = RunEnd { details, ..RunEnd::new(if is_late { WorkResult::AtMost } else { work }, age) };
         let lease = ClientsLease { leases: self, name, handle, is_gone: gone.is_some() };
-        let Finished { marked, warning, released, record, .. } = run.finish(client, &end, &lease).await;
+        let FinishedRun { marked, warning, released, record, .. } = run.finish(client, &end, &lease).await;
         marked?;
         self.warn(name, warning);
         self.record(name, record).await;

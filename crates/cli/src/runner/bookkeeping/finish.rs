@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::jobs::{Finished, HeldLease, RunEnd, Step, Warning, WorkResult};
+use leasehold::jobs::{FinishedRun, HeldLease, RunEnd, Step, Warning, WorkResult};
 use leasehold::{Code, Leasehold, Lost, LostReason, Result};
 
 use super::{Bookkeeper, Stage};
@@ -57,7 +57,7 @@ impl Bookkeeper<'_> {
         let Stage::Started(run) = self.stage.take() else {
             return Released { result: None, lost: end.lease.clone().err(), is_marked: false };
         };
-        let Finished { marked, is_done, has_marker, warning, cooldown, released, lost, record, follow_up } =
+        let FinishedRun { marked, is_done, has_marker, warning, cooldown, released, lost, record, follow_up } =
             run.finish(client, end, lease).await;
         self.stage.replace(Stage::Finished { record, has_marker });
         self.follow_up.replace(follow_up);

@@ -17,7 +17,7 @@ use crate::jobs::settings::JobSettings;
 
 /// What a run writes once its work has ended, before it releases its lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Settlement {
+pub(crate) struct FinalWrites {
     /// The ending of its attempt, if the job stores attempts.
     pub(crate) end: AttemptEnd,
     pub(crate) marker: MarkerChange,
@@ -37,7 +37,7 @@ pub(crate) enum MarkerChange {
 }
 
 /// Decides what a run writes.
-pub(crate) fn settle(run: &RunEnd, settings: &JobSettings) -> Settlement {
+pub(crate) fn settle(run: &RunEnd, settings: &JobSettings) -> FinalWrites {
     let loss = run.lease.as_ref().err().map(|lost| lost.reason);
     let end = match (run.work, loss) {
         (_, Some(LostReason::Broken)) => AttemptEnd::Broken,
@@ -69,7 +69,7 @@ pub(crate) fn settle(run: &RunEnd, settings: &JobSettings) -> Settlement {
         Some(took) => run.cooldown.or(Some(settings.cooldown(took, end == AttemptEnd::Succeeded))),
     };
     let is_expiring = loss == Some(LostReason::Expired) || run.work == WorkResult::StoppedForLoss;
-    Settlement { end, marker, cooldown, is_expiring }
+    FinalWrites { end, marker, cooldown, is_expiring }
 }
 
 /// Returns for how long the marker of a success is retried, if other writes are for `usual`.

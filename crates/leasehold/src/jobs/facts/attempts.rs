@@ -13,7 +13,7 @@ use futures_util::future::try_join_all;
 use leasehold_core::{Error, LockName, Marker, MarkerKind, MarkerOutcome, Removal, Result};
 use serde::{Deserialize, Serialize};
 
-use super::retry::{Patience, unless_denied};
+use super::retry::{RetryBudget, unless_denied};
 use super::target::Target;
 use crate::client::Leasehold;
 use crate::history::{SkipReason, digest};
@@ -140,11 +140,11 @@ impl<'a> Series<'a> {
         &self,
         text: &AttemptText,
         lasting: Duration,
-        patience: Patience<'_>,
+        budget: RetryBudget<'_>,
         may_retry: impl Fn() -> bool,
     ) -> Result<Option<StoredAttempt>> {
         let marker = self.marker(text, lasting);
-        Ok(match patience.put(marker.clone(), may_retry).await? {
+        Ok(match budget.put(marker.clone(), may_retry).await? {
             MarkerOutcome::Already(first) if first.text != marker.text => {
                 StoredAttempt::of(*first, self.slot)
             }

@@ -64,7 +64,7 @@ impl Names {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct End {
+pub(crate) struct StoredRun {
     host: String,
     ms: u64,
     reason: Option<String>,
@@ -80,7 +80,7 @@ pub(crate) struct End {
     undone: Option<UndonePeriod>,
 }
 
-impl End {
+impl StoredRun {
     fn of(run: EndedRun, days: Days) -> Self {
         let EndedRun { ago: _, host, ms, reason, retry_within } = run;
         Self {
@@ -137,8 +137,8 @@ pub(crate) enum Fact {
     },
     /// It replaces the start of a run whose work has never begun.
     Withdrawn,
-    Succeeded(End),
-    Failed(End),
+    Succeeded(StoredRun),
+    Failed(StoredRun),
     /// It stays, so that the job's history does not bring it back.
     Retired,
 }
@@ -231,15 +231,15 @@ impl Entry {
         self.redundant
             .extend(self.keys.extract_if(.., |(_, key)| replaces.contains(key)).map(|(_, key)| key));
         let ago = age.saturating_add(Duration::from_millis(ago_ms));
-        if let Fact::Failed(End { sibling: Some(_), undone: Some(undone), .. }) = &fact
+        if let Fact::Failed(StoredRun { sibling: Some(_), undone: Some(undone), .. }) = &fact
             && undone.has_ended(ago)
         {
             self.redundant.push(key);
             return;
         }
         self.keys.push((fact.kind(), key));
-        let end = |last: &mut Option<EndedRun>, all: &mut Days, end: End| {
-            let End { host, ms, reason, retry_within_ms, days, sibling: _, undone: _ } = end;
+        let end = |last: &mut Option<EndedRun>, all: &mut Days, end: StoredRun| {
+            let StoredRun { host, ms, reason, retry_within_ms, days, sibling: _, undone: _ } = end;
             *all = all.union(days);
             let retry_within = retry_within_ms.map(Duration::from_millis);
             *last = newer(last.take(), Some(EndedRun { ago, host, ms, reason, retry_within }));
@@ -321,10 +321,10 @@ impl Entry {
         if own.is_scheduled || own.period.is_none() || own.has_period(&undone.period) {
             return None;
         }
-        let end = End {
+        let end = StoredRun {
             sibling: Some(undone.period.clone()),
             undone: Some(undone.clone()),
-            ..End::of(failed.clone(), self.bad_days)
+            ..StoredRun::of(failed.clone(), self.bad_days)
         };
         Some(Fact::Failed(end).dated(failed.ago))
     }
@@ -395,8 +395,10 @@ impl Entry {
         let day = Days::of(now.saturating_sub(micros(run.started_ago())));
         let ago = run.ago;
         match run.reason {
-            None => Fact::Succeeded(End::of(run, self.good_days.union(day))),
-            Some(_) => Fact::Failed(End { sibling, undone, ..End::of(run, self.bad_days.union(day)) }),
+            None => Fact::Succeeded(StoredRun::of(run, self.good_days.union(day))),
+            Some(_) => {
+                Fact::Failed(StoredRun { sibling, undone, ..StoredRun::of(run, self.bad_days.union(day)) })
+            }
         }
         .dated(ago)
     }

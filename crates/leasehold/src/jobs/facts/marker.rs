@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Error, Ledger, LockName, Marker, Result};
 
-use super::retry::{Patience, is_full, may_pass};
+use super::retry::{RetryBudget, is_full, may_pass};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::jobs::outcome::Warning;
@@ -65,21 +65,21 @@ impl OwnMarker {
         &self,
         marker: SlotMarker,
         combined: impl Future<Output = Option<Result<bool>>>,
-        patience: Patience<'_>,
+        budget: RetryBudget<'_>,
         may_retry: impl Fn(&Error) -> bool,
     ) -> Result<Option<Warning>> {
         *self.state() = State { marker: Some(marker.clone()), progress: Progress::Writing };
-        let mut retries = patience.retries();
+        let mut retries = budget.retries();
         let write = async {
             let mut retry = |error: &Error| retries.allow(error) && may_retry(error);
             match combined.await {
                 Some(Ok(true)) => Ok(Written::Made),
                 Some(Err(error)) if may_pass(&error) && !retry(&error) => Err(error),
                 // Another of those changes may have been refused.
-                Some(_) | None => markers::write(patience.client, &marker, retry).await,
+                Some(_) | None => markers::write(budget.client, &marker, retry).await,
             }
         };
-        let written = patience.within(Box::pin(write)).await;
+        let written = budget.within(Box::pin(write)).await;
         let written = written.unwrap_or_else(|limit| Err(retries.timed_out(limit)));
         let mut state = self.state();
         state.progress = if written.is_ok() { Progress::Written } else { Progress::Failed };
@@ -98,11 +98,11 @@ impl OwnMarker {
     }
 
     /// Removes the marker, if the store may have it.
-    pub(crate) async fn withdraw(&self, patience: Patience<'_>) -> Option<Warning> {
+    pub(crate) async fn withdraw(&self, budget: RetryBudget<'_>) -> Option<Warning> {
         let marker = self.state().marker.take()?;
-        let mut retries = patience.retries();
-        let withdraw = markers::withdraw(patience.client, &marker, |error| retries.allow(error));
-        let withdrawn = patience.within(Box::pin(withdraw)).await;
+        let mut retries = budget.retries();
+        let withdraw = markers::withdraw(budget.client, &marker, |error| retries.allow(error));
+        let withdrawn = budget.within(Box::pin(withdraw)).await;
         let mut state = self.state();
         match withdrawn.unwrap_or_else(|limit| Err(retries.timed_out(limit))) {
             Ok(false) if state.progress == Progress::Writing => {

@@ -16,7 +16,7 @@ pub(crate) type RetryListener = dyn Fn(&Error) + Send + Sync;
 
 /// For how long failed requests are repeated.
 #[derive(Clone, Copy)]
-pub(crate) struct Patience<'a> {
+pub(crate) struct RetryBudget<'a> {
     pub(crate) client: &'a Leasehold,
     /// With zero, each request is sent once and has only its own timeout.
     pub(crate) time: Duration,
@@ -25,17 +25,17 @@ pub(crate) struct Patience<'a> {
 
 /// The failed requests of one change.
 pub(crate) struct Retries<'a> {
-    patience: Patience<'a>,
+    budget: RetryBudget<'a>,
     until: BootTime,
     last_error: Option<Error>,
     /// Whether one of them may have taken effect.
     pub(crate) was_unknown: bool,
 }
 
-impl<'a> Patience<'a> {
+impl<'a> RetryBudget<'a> {
     pub(crate) fn retries(self) -> Retries<'a> {
         let until = self.client.clock().now().after(self.time);
-        Retries { patience: self, until, last_error: None, was_unknown: false }
+        Retries { budget: self, until, last_error: None, was_unknown: false }
     }
 
     /// Runs `change`, or returns the limit that it exceeded. However short the time, the first request gets the client's
@@ -77,10 +77,10 @@ impl<'a> Patience<'a> {
 impl Retries<'_> {
     /// Notes a failure, and returns whether there is time for another request.
     pub(crate) fn allow(&mut self, error: &Error) -> bool {
-        (self.patience.on_retry)(error);
+        (self.budget.on_retry)(error);
         self.was_unknown |= error.outcome_unknown();
         self.last_error = Some(error.clone());
-        self.patience.client.clock().now() < self.until
+        self.budget.client.clock().now() < self.until
     }
 
     pub(crate) fn timed_out(&self, limit: Duration) -> Error {
@@ -89,7 +89,7 @@ impl Retries<'_> {
             Some(error) => error.to_string(),
             None => "no response".to_owned(),
         };
-        let error = ledger_error(self.patience.client, self.last_error.as_ref());
+        let error = ledger_error(self.budget.client, self.last_error.as_ref());
         error.with_message(format!("{reason}; gave up after {}", exact(limit))).unknown().into()
     }
 }

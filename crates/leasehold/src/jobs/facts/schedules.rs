@@ -29,14 +29,14 @@ const MAX_ENDED: usize = 16;
 
 /// Why a schedule has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum EndReason {
     /// The job has another schedule. A firing from before the end can still be caught up.
     Replaced,
     /// The job is gone. If it returns, it is new.
     Removed,
 }
 
-impl End {
+impl EndReason {
     const fn text(self) -> &'static str {
         match self {
             Self::Replaced => r#"{"v":1,"end":"replaced"}"#,
@@ -97,7 +97,7 @@ impl<'a> Schedules<'a> {
     /// Returns which schedule had the firing at this wall-clock time.
     pub(crate) fn in_force_at(&self, at: u64, own: &OwnSchedules) -> InForce {
         let ago = Duration::from_micros(self.client.clock().wall_micros().saturating_sub(at));
-        let is_replaced_later = |end: &Marker| end.text == End::Replaced.text() && end.age <= ago;
+        let is_replaced_later = |end: &Marker| end.text == EndReason::Replaced.text() && end.age <= ago;
         let mut found = InForce::None;
         for start in &self.starts {
             if start.age <= ago || !self.end_of(&start.key).is_none_or(is_replaced_later) {
@@ -143,7 +143,7 @@ impl<'a> Schedules<'a> {
 
     /// Ends the selected schedules, and returns whether one was in force. The caller then
     /// [tells their schedulers](requests::announce_ends).
-    pub(crate) async fn end(&self, end: End, is_selected: impl Fn(&str) -> bool) -> Result<bool> {
+    pub(crate) async fn end(&self, end: EndReason, is_selected: impl Fn(&str) -> bool) -> Result<bool> {
         let mut selected = self.unended();
         selected.retain(|start| is_selected(&start.text));
         if selected.is_empty() {
@@ -181,7 +181,7 @@ pub(crate) async fn has_any(client: &Leasehold, job: &LockName) -> Result<bool> 
 /// Ends every schedule of a job. A scheduler that still runs one starts it anew.
 pub(crate) async fn end_all(client: &Leasehold, job: &LockName) -> Result<()> {
     let end = async {
-        if Schedules::read(client, job).await?.end(End::Removed, |_| true).await? {
+        if Schedules::read(client, job).await?.end(EndReason::Removed, |_| true).await? {
             requests::announce_ends(client, vec![job.as_str()]).await?;
         }
         Ok(())

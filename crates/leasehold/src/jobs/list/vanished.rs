@@ -17,7 +17,7 @@ pub(super) const RECHECK_DELAY: Duration = Duration::from_millis(500);
 
 /// What a read has found out about the run that started last.
 #[derive(Debug)]
-pub(super) enum Verdict {
+pub(super) enum LastRunState {
     /// It is running, has a result, or is too young to tell.
     Fine,
     /// It has been missing since this wall-clock time, which is too short a while.
@@ -43,8 +43,8 @@ pub(super) fn judge(
     earlier: Option<&JobStatus>,
     repeats: bool,
     now: u64,
-) -> Verdict {
-    let Some((ago, host)) = open_start(entry, history).cloned() else { return Verdict::Fine };
+) -> LastRunState {
+    let Some((ago, host)) = open_start(entry, history).cloned() else { return LastRunState::Fine };
     let is_broken = history.breaks.iter().any(|(age, token)| match &entry.last_run {
         Some(run) => *token == Some(run.token),
         None => *age <= ago,
@@ -53,14 +53,14 @@ pub(super) fn judge(
     // Its end is unknown, so it is dated at its start.
     let run = EndedRun { ago, host, reason: Some(reason.to_owned()), ..EndedRun::default() };
     if !repeats {
-        return if ago < RESULT_DELAY { Verdict::Fine } else { Verdict::Probable(run) };
+        return if ago < RESULT_DELAY { LastRunState::Fine } else { LastRunState::Probable(run) };
     }
     let started = now.saturating_sub(micros(ago));
     let since = earlier.and_then(|job| job.missing_since).filter(|since| *since >= started).unwrap_or(now);
     if now.saturating_sub(since) < micros(RESULT_DELAY) {
-        return Verdict::Missing(since);
+        return LastRunState::Missing(since);
     }
     let may_be_taken_over = !is_broken && entry.last_run.as_ref().is_some_and(|run| run.count.is_some());
     let takeover_within = Duration::from_micros(since - started) + START_ALLOWANCE;
-    Verdict::Certain(EndedRun { retry_within: may_be_taken_over.then_some(takeover_within), ..run })
+    LastRunState::Certain(EndedRun { retry_within: may_be_taken_over.then_some(takeover_within), ..run })
 }

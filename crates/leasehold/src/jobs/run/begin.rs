@@ -201,11 +201,11 @@ impl<C: Claimant> Driver<'_, C> {
 
     fn wait_left(&self) -> Option<Wait> {
         let spec = &self.standby.spec;
-        let approach = spec.approach();
-        if approach.is_probe {
+        let options = spec.lookup_options();
+        if options.is_probe {
             return None;
         }
-        let waited = approach.waited.saturating_add(self.client.clock().now().since(self.waits_since));
+        let waited = options.waited.saturating_add(self.client.clock().now().since(self.waits_since));
         match spec.settings.wait? {
             Wait::For(wait) => Some(Wait::For(wait.saturating_sub(waited))),
             Wait::Forever => Some(Wait::Forever),
@@ -220,7 +220,7 @@ impl<C: Claimant> Driver<'_, C> {
         let checked = if spec.settings.overlaps && spec.settings.wait.is_none() {
             // The run that has taken the last place may be for the same period.
             claimant.supervise(Phase::Recheck, await_other_start(client, &mut self.standby)).await
-        } else if !self.reads_before_claim() || (rereads && !spec.approach().is_probe) {
+        } else if !self.reads_before_claim() || (rereads && !spec.lookup_options().is_probe) {
             claimant.supervise(Phase::Recheck, self.standby.check(client)).await
         } else {
             return None;

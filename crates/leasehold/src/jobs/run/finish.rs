@@ -11,10 +11,10 @@ use tokio::sync::oneshot;
 use super::record::{self, PendingRecord};
 use super::started::{FollowUp, Started};
 use crate::client::Leasehold;
-use crate::jobs::decide::settle::{self, MarkerChange, Settlement};
+use crate::jobs::decide::settle::{self, FinalWrites, MarkerChange};
 use crate::jobs::facts::marker::Progress;
 use crate::jobs::facts::result::Stored;
-use crate::jobs::facts::retry::{Patience, is_full};
+use crate::jobs::facts::retry::{RetryBudget, is_full};
 use crate::jobs::outcome::{AttemptEnd, Committed, RunEnd, Warning};
 use crate::jobs::policy::IfUnmarked;
 use crate::markers::{self, SlotMarker, Transaction};
@@ -72,7 +72,7 @@ pub enum Step {
 /// What [`Started::finish`] has done.
 #[derive(Debug)]
 #[must_use = "its record has yet to be written"]
-pub struct Finished {
+pub struct FinishedRun {
     /// Whether it has written the marker of a success, or why it could not.
     pub marked: Result<bool>,
     /// Whether its slot is known to be done, also by a marker from its start.
@@ -97,7 +97,7 @@ impl Started {
     /// Stores how the run has ended, releases its lease, and prepares its record.
     ///
     /// The lease may run out while the marker of a success is retried: a late marker still stops the next run.
-    pub async fn finish(self, client: &Leasehold, end: &RunEnd, lease: &impl HeldLease) -> Finished {
+    pub async fn finish(self, client: &Leasehold, end: &RunEnd, lease: &impl HeldLease) -> FinishedRun {
         let retry_for = self.writes.runner.retry_for;
         Box::pin(Finishing { run: &self, client, end, committed: None, retry_for, lease }.run()).await
     }
@@ -116,21 +116,21 @@ pub(super) struct Finishing<'a, L> {
 }
 
 impl<L: HeldLease> Finishing<'_, L> {
-    pub(super) async fn run(self) -> Finished {
+    pub(super) async fn run(self) -> FinishedRun {
         let Self { run, client, end, lease, .. } = self;
         let spec = run.spec();
-        let settlement = run.settle(client, end);
-        let (marked, warning) = if settlement.marker == MarkerChange::Write {
-            self.store_success(settlement).await
+        let final_writes = run.settle(client, end);
+        let (marked, warning) = if final_writes.marker == MarkerChange::Write {
+            self.store_success(final_writes).await
         } else {
-            (Ok(false), self.store_failure(settlement).await)
+            (Ok(false), self.store_failure(final_writes).await)
         };
-        let mut finished = Finished {
+        let mut finished = FinishedRun {
             marked,
             is_done: run.writes.marker.progress() == Progress::Written,
             has_marker: run.writes.marker.may_be_stored(),
             warning,
-            cooldown: settlement.cooldown.unwrap_or_default(),
+            cooldown: final_writes.cooldown.unwrap_or_default(),
             released: None,
             lost: None,
             record: PendingRecord::default(),
@@ -139,12 +139,12 @@ impl<L: HeldLease> Finishing<'_, L> {
         let awaits_release = match (&finished.marked, spec.settings.policy.if_unmarked) {
             (Err(_), IfUnmarked::Keep) => return finished,
             (Err(_), IfUnmarked::ReleaseInBackground) => false,
-            (Err(_), IfUnmarked::Release) | (Ok(_), _) => !settlement.is_expiring,
+            (Err(_), IfUnmarked::Release) | (Ok(_), _) => !final_writes.is_expiring,
         };
         let mut past = None;
         if awaits_release {
             let note = if end.cooldown.is_some() { String::new() } else { spec.settings.cooldown_note() };
-            let release = lease.release_with(settlement.cooldown.map(|cooldown| (cooldown, note)));
+            let release = lease.release_with(final_writes.cooldown.map(|cooldown| (cooldown, note)));
             let read_ahead = async { past = record::read_ahead(client, spec) };
             let requests = join3(release, read_ahead, run.writes.remove_work_marker(client));
             let done = lease.supervise(Step::Release, Box::pin(requests)).await;
@@ -168,8 +168,8 @@ impl<L: HeldLease> Finishing<'_, L> {
     }
 
     /// Returns whether it has marked the slot as done.
-    async fn store_success(&self, settlement: Settlement) -> (Result<bool>, Option<Warning>) {
-        match self.lease.supervise(Step::Mark, Box::pin(self.mark_done(settlement))).await {
+    async fn store_success(&self, final_writes: FinalWrites) -> (Result<bool>, Option<Warning>) {
+        match self.lease.supervise(Step::Mark, Box::pin(self.mark_done(final_writes))).await {
             None => (Ok(false), None),
             Some(Ok(warning)) => (Ok(true), warning),
             Some(Err(error)) => (Err(error), None),
@@ -177,30 +177,30 @@ impl<L: HeldLease> Finishing<'_, L> {
     }
 
     /// Stores the ending of an attempt that has not succeeded, and withdraws a start marker if that is due.
-    async fn store_failure(&self, settlement: Settlement) -> Option<Warning> {
+    async fn store_failure(&self, final_writes: FinalWrites) -> Option<Warning> {
         let writes = &self.run.writes;
-        let withdraws = settlement.marker == MarkerChange::Withdraw && writes.marker.may_be_stored();
+        let withdraws = final_writes.marker == MarkerChange::Withdraw && writes.marker.may_be_stored();
         let unlists = self.end.is_stopped_before_work() && writes.has_listed_start();
         if !withdraws && !unlists && writes.attempt.is_none() {
             return None;
         }
-        let patience = writes.spec.patience(self.client, self.retry_for);
-        let withdraw = async { if withdraws { writes.marker.withdraw(patience).await } else { None } };
-        let is_loss = settlement.is_expiring || self.end.lease.is_err();
+        let budget = writes.spec.retry_budget(self.client, self.retry_for);
+        let withdraw = async { if withdraws { writes.marker.withdraw(budget).await } else { None } };
+        let is_loss = final_writes.is_expiring || self.end.lease.is_err();
         let step = if is_loss { Step::StoreLoss } else { Step::StoreFailure };
         let unlist = async {
             if unlists {
                 writes.withdraw_listed_start(self.client).await;
             }
         };
-        let requests = Box::pin(join3(withdraw, writes.store_end(patience, &|| true), unlist));
+        let requests = Box::pin(join3(withdraw, writes.store_end(budget, &|| true), unlist));
         let (warning, unstored, ()) = self.lease.supervise(step, requests).await?;
         // A standby finds that an attempt without an ending has vanished, which has the same effect as a loss.
-        if settlement.end == AttemptEnd::Lost { warning } else { warning.or(unstored) }
+        if final_writes.end == AttemptEnd::Lost { warning } else { warning.or(unstored) }
     }
 
     /// Writes the marker of a success together with the ending of its attempt.
-    async fn mark_done(&self, settlement: Settlement) -> Result<Option<Warning>> {
+    async fn mark_done(&self, final_writes: FinalWrites) -> Result<Option<Warning>> {
         let Self { run, client, retry_for, lease, .. } = *self;
         let spec = run.spec();
         let row = self.committed.and_then(|committed| committed.row.as_ref());
@@ -222,13 +222,13 @@ impl<L: HeldLease> Finishing<'_, L> {
             }
             goes_on
         };
-        let patience = spec.patience(client, limit);
+        let budget = spec.retry_budget(client, limit);
         // Only its response is shared. A shared future has a waker of its own, which would hide that the caller may block.
         let (respond, response) = oneshot::channel();
         let send =
-            Box::pin(self.send_combined(marker.clone(), settlement)).map(|sent| drop(respond.send(sent)));
+            Box::pin(self.send_combined(marker.clone(), final_writes)).map(|sent| drop(respond.send(sent)));
         let combined = response.map(Result::unwrap_or_default).shared();
-        let written = self.write_with_result(marker, combined.clone(), patience, &may_retry);
+        let written = self.write_with_result(marker, combined.clone(), budget, &may_retry);
         // Once the marker says that the slot is done, the ending of the attempt may be missing.
         let is_needed = || may_retry() && run.writes.marker.progress() == Progress::Writing;
         let may_retry_end = || is_needed() || client.clock().now() < usual_end;
@@ -236,7 +236,7 @@ impl<L: HeldLease> Finishing<'_, L> {
             let is_unanswered =
                 combined.await.is_some_and(|sent| sent.is_err_and(|error| error.outcome_unknown()));
             if !is_unanswered || client.clock().now() < usual_end || limit > retry_for {
-                run.writes.store_end(patience, &may_retry_end).await;
+                run.writes.store_end(budget, &may_retry_end).await;
             }
         };
         let firing = async {
@@ -253,14 +253,14 @@ impl<L: HeldLease> Finishing<'_, L> {
 
     /// Sends the marker of a success together with the release, or with its alias and the ending of its attempt. Returns
     /// whether all those markers were new, or `None` if the store needs separate requests.
-    async fn send_combined(&self, marker: SlotMarker, settlement: Settlement) -> Option<Result<bool>> {
+    async fn send_combined(&self, marker: SlotMarker, final_writes: FinalWrites) -> Option<Result<bool>> {
         let writes = &self.run.writes;
         let spec = &writes.spec;
         // The key is empty while one marker replaces another, so the lease must last until then.
         if writes.marker.progress() == Progress::Written || spec.overruled_row().is_some() {
             return None;
         }
-        if spec.needs_only_its_marker() && settlement.cooldown.unwrap_or_default().is_zero() {
+        if spec.needs_only_its_marker() && final_writes.cooldown.unwrap_or_default().is_zero() {
             let outcome = self.lease.mark_and_release(marker.into_only_marker()?).await?;
             return Some(outcome.map(|outcome| outcome == MarkerOutcome::Made));
         }
@@ -284,7 +284,7 @@ impl<L: HeldLease> Finishing<'_, L> {
         &self,
         marker: SlotMarker,
         combined: impl Future<Output = Option<Result<bool>>>,
-        patience: Patience<'_>,
+        budget: RetryBudget<'_>,
         may_retry: &impl Fn() -> bool,
     ) -> Result<Option<Warning>> {
         let own = &self.run.writes.marker;
@@ -298,7 +298,7 @@ impl<L: HeldLease> Finishing<'_, L> {
             let has_result = remembered.is_some();
             let retries = |error: &Error| may_retry() && !(has_result && is_full(error));
             let first = OptionFuture::from(combined.take()).map(Option::flatten);
-            match (own.write(marker, first, patience, retries).await, remembered) {
+            match (own.write(marker, first, budget, retries).await, remembered) {
                 (Err(error), Some(text)) if is_full(&error) => {
                     remembered = Stored::shortened(&text);
                     next = self.slot_marker(remembered.clone())?;
@@ -320,10 +320,10 @@ impl<L: HeldLease> Finishing<'_, L> {
         };
         let stamp = spec.stamp(&self.run.writes.runner, self.end.remembered.clone(), self.committed);
         let marker = slot.marker(name, once.keep.unwrap_or_else(|| slot.keep()), stamp);
-        let patience = spec.patience(client, self.retry_for);
-        let mut retries = patience.retries();
+        let budget = spec.retry_budget(client, self.retry_for);
+        let mut retries = budget.retries();
         let write = markers::write(client, &marker, |error: &Error| retries.allow(error));
-        if !matches!(patience.within(Box::pin(write)).await, Ok(Ok(_))) {
+        if !matches!(budget.within(Box::pin(write)).await, Ok(Ok(_))) {
             tracing::warn!(target: "leasehold::job", "{} has succeeded, but a pending retry may still run", spec.name());
         }
     }

@@ -92,7 +92,7 @@ impl Claimant for LockClaimant<'_> {
         let lock = terms.apply_to(self.lock.clone());
         match leases::acquire(self.client, self.spec, &lock, terms.wait).await {
             // The wait that follows a probe outlasts a short outage.
-            Err(error @ Error::Store(_)) if self.spec.approach().is_probe && may_pass(&error) => {
+            Err(error @ Error::Store(_)) if self.spec.lookup_options().is_probe && may_pass(&error) => {
                 Err(Error::Busy(Box::new(Busy::unknown(lock.full_name()?.clone(), None))).into())
             }
             leases => Ok(leases?),
@@ -183,7 +183,7 @@ async fn blocked(
             text.held_by = Some(SeenRun::of(holder, client.clock().wall_micros()));
         }
     }
-    if !spec.approach().is_probe
+    if !spec.lookup_options().is_probe
         && let Some(warning) = Box::pin(skipped.busy_warning(client, &busy)).await
     {
         tracing::warn!(target: "leasehold::job", "skipped, {busy}: {warning}");

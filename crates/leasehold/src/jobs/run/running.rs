@@ -11,7 +11,7 @@ use leasehold_core::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::finish::{Finished, Finishing, HeldLease};
+use super::finish::{FinishedRun, Finishing, HeldLease};
 use super::leases::{DroppedLeases, EndingLeases, OwnLeases};
 use super::record::{self, PendingRecord};
 use super::started::{FollowUp, Started};
@@ -50,7 +50,7 @@ pub(super) struct Running {
 
 /// How a run has ended, and what its transaction has committed.
 #[derive(Debug, Clone)]
-struct Conclusion {
+struct EndAndCommit {
     end: RunEnd,
     committed: Option<Committed>,
 }
@@ -79,14 +79,14 @@ impl Running {
         commit: Option<Commit>,
         held: Result<(), Lost>,
         remembered: Option<String>,
-    ) -> Conclusion {
+    ) -> EndAndCommit {
         let (work, error) = match commit {
             Some(Commit::Done(committed)) => {
                 // The fence has protected the commit, even if the lease has ended since.
                 let remembered = committed.remembered.clone().map(|remembered| remembered.0);
                 let end =
                     RunEnd { cooldown: ending.cooldown, remembered, ..self.end(WorkResult::Succeeded, None) };
-                return Conclusion { end, committed: Some(committed) };
+                return EndAndCommit { end, committed: Some(committed) };
             }
             // A stopped run uses no retry.
             Some(Commit::Blocked) => (WorkResult::Stopped, Some("blocked by an open transaction".to_owned())),
@@ -96,11 +96,11 @@ impl Running {
             Some(Commit::Pending) | None => (ending.work(), ending.failure),
         };
         let end = RunEnd { lease: held, cooldown: ending.cooldown, remembered, ..self.end(work, error) };
-        Conclusion { end, committed: None }
+        EndAndCommit { end, committed: None }
     }
 
-    async fn finish(&self, conclusion: &Conclusion, retry_for: Duration, lease: &impl HeldLease) -> Finished {
-        let Conclusion { end, committed } = conclusion;
+    async fn finish(&self, ended: &EndAndCommit, retry_for: Duration, lease: &impl HeldLease) -> FinishedRun {
+        let EndAndCommit { end, committed } = ended;
         let finishing = Finishing {
             run: &self.started,
             client: &self.client,
@@ -140,8 +140,8 @@ impl Running {
                 }
                 let end = run.end(WorkResult::AtMost, None);
                 started.settle(client, &end);
-                let patience = started.spec().patience(client, started.writes.runner.retry_for);
-                warn(run.name(), started.writes.store_end(patience, &|| true).await);
+                let budget = started.spec().retry_budget(client, started.writes.runner.retry_for);
+                warn(run.name(), started.writes.store_end(budget, &|| true).await);
                 client.client.sleep(LIMIT_GRACE).await.ok().map(|()| end)
             };
             if let Some(Some(end)) = working.run_until_cancelled(overrun).await {
@@ -164,16 +164,14 @@ impl Running {
     }
 
     /// Keeps the leases until the marker, or the ending of the attempt, is stored.
-    fn finish_in_background(&self, conclusion: Conclusion, mut leases: Vec<Lease>) {
-        if self.started.settle(&self.client, &conclusion.end).is_expiring
-            || !self.started.writes.is_unsettled()
-        {
+    fn finish_in_background(&self, ended: EndAndCommit, mut leases: Vec<Lease>) {
+        if self.started.settle(&self.client, &ended.end).is_expiring || !self.started.writes.is_unsettled() {
             leases.clear();
         }
         let leases = DroppedLeases(Mutex::new(Some(EndingLeases::new(&self.client, leases))));
         let run = self.clone();
         self.in_background(async move {
-            let finished = run.finish(&conclusion, run.client.client.shared.timeout, &leases).await;
+            let finished = run.finish(&ended, run.client.client.shared.timeout, &leases).await;
             if finished.marked.is_err() {
                 tracing::warn!(target: "leasehold::job", "{} is done, but could not be marked as done", run.name());
             }
@@ -184,10 +182,10 @@ impl Running {
     }
 
     /// Finishes a run whose work has committed. If the store is slow or down, that goes on in the background.
-    async fn finish_committed(&self, conclusion: Conclusion, leases: OwnLeases, lease: Lease) {
+    async fn finish_committed(&self, ended: EndAndCommit, leases: OwnLeases, lease: Lease) {
         let run = self.clone();
         let finish = async move {
-            let finished = run.finish(&conclusion, lease.ttl(), &leases).await;
+            let finished = run.finish(&ended, lease.ttl(), &leases).await;
             // A caller that got an error would take its work for undone.
             if let Err(error) = run.report(finished, &lease, Ok(())).await {
                 let name = run.name();
@@ -206,10 +204,10 @@ impl Running {
     }
 
     /// Records a finished run, and returns the error for its caller. `lease` is a view of the job's own.
-    async fn report(&self, finished: Finished, lease: &Lease, held: Result<(), Lost>) -> Result<()> {
+    async fn report(&self, finished: FinishedRun, lease: &Lease, held: Result<(), Lost>) -> Result<()> {
         let client = &self.client;
         let spec = self.started.spec();
-        let Finished { marked, has_marker, warning, released, lost, record, .. } = finished;
+        let FinishedRun { marked, has_marker, warning, released, lost, record, .. } = finished;
         let name = spec.name().clone();
         let marked = match (marked, warning) {
             (Err(error), _) => {
@@ -284,7 +282,7 @@ pub(super) struct Unfinished {
     running: Running,
     leases: OwnLeases,
     /// How the work has ended, once it has. Cancelling the steps that follow does not change that.
-    conclusion: Option<Conclusion>,
+    ended: Option<EndAndCommit>,
     pub(super) commit: SharedCommit,
     is_finished: bool,
 }
@@ -292,7 +290,7 @@ pub(super) struct Unfinished {
 impl Unfinished {
     pub(super) fn new(running: Running) -> Self {
         let leases = OwnLeases { leases: Mutex::default(), stop: running.stop.clone() };
-        Self { running, leases, conclusion: None, commit: SharedCommit::default(), is_finished: false }
+        Self { running, leases, ended: None, commit: SharedCommit::default(), is_finished: false }
     }
 
     pub(super) fn client(&self) -> &Leasehold {
@@ -316,23 +314,23 @@ impl Unfinished {
         remembered: Option<String>,
     ) -> Result<()> {
         let run = &self.running;
-        let conclusion = &*self.conclusion.insert(run.conclude(ending, self.commit.get(), held, remembered));
-        let held = conclusion.end.lease.clone();
+        let ended = &*self.ended.insert(run.conclude(ending, self.commit.get(), held, remembered));
+        let held = ended.end.lease.clone();
         let lease = self.leases.leases.lock().ignore_poison().first().map(Lease::view);
         let lease = lease.ok_or_else(|| Lost::new(LostReason::Released))?;
-        let settlement = run.started.settle(&run.client, &conclusion.end);
-        if settlement.is_expiring && settlement.marker != MarkerChange::Write {
+        let final_writes = run.started.settle(&run.client, &ended.end);
+        if final_writes.is_expiring && final_writes.marker != MarkerChange::Write {
             // The caller must learn of the loss at once, so dropping this finishes the run.
             run.warn_if_final();
             return Ok(held?);
         }
-        if conclusion.committed.is_some() {
+        if ended.committed.is_some() {
             self.is_finished = true;
             let leases = OwnLeases { leases: Mutex::new(self.leases.take()), stop: run.stop.clone() };
-            Box::pin(run.finish_committed(conclusion.clone(), leases, lease)).await;
+            Box::pin(run.finish_committed(ended.clone(), leases, lease)).await;
             return Ok(());
         }
-        let finished = run.finish(conclusion, lease.ttl(), &self.leases).await;
+        let finished = run.finish(ended, lease.ttl(), &self.leases).await;
         self.is_finished = true;
         run.report(finished, &lease, held).await
     }
@@ -343,11 +341,11 @@ impl Drop for Unfinished {
         if self.is_finished {
             return;
         }
-        let conclusion = self.conclusion.take().unwrap_or_else(|| {
+        let ended = self.ended.take().unwrap_or_else(|| {
             let cancelled = Ending { is_stopped: true, ..Ending::failed("cancelled") };
             self.running.conclude(cancelled, self.commit.get(), Ok(()), None)
         });
-        self.running.finish_in_background(conclusion, self.leases.take());
+        self.running.finish_in_background(ended, self.leases.take());
     }
 }
 

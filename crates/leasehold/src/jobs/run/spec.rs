@@ -7,14 +7,14 @@ use std::time::Duration;
 use leasehold_core::{Error, LockName, MAX_DURATION, Marker, Owner, Result, Token, fault};
 use serde_json::{Value, json};
 
-use super::hint::{Approach, FOREVER, Hint};
+use super::row_lookup::{FOREVER, LookupOptions, RowLookup};
 use crate::client::Leasehold;
 use crate::config::enclosing::{self, Enclosing};
 use crate::config::{OnceAfter, Variables};
 use crate::engine::shared::marker_check::MarkerCheck;
 use crate::history::{micros, utc};
 use crate::jobs::facts::attempts::{Count, Series};
-use crate::jobs::facts::retry::{Patience, RetryListener};
+use crate::jobs::facts::retry::{RetryBudget, RetryListener};
 use crate::jobs::facts::statement::RunningWork;
 use crate::jobs::facts::target::Target;
 use crate::jobs::facts::triggers::{self, Trigger};
@@ -76,7 +76,7 @@ pub struct RunSpec {
     pub(super) next_firing_at: Option<u64>,
     pub(super) on_retry: Arc<RetryListener>,
     /// Set for an idempotent call with `db`.
-    pub(super) hint: Option<Arc<Hint>>,
+    pub(super) row_lookup: Option<Arc<RowLookup>>,
 }
 
 /// What is special about a job inside an enclosing run.
@@ -113,7 +113,7 @@ impl RunSpec {
             next_start: None,
             next_firing_at: None,
             on_retry: Arc::new(|error| tracing::debug!(target: "leasehold::job", %error, "retrying")),
-            hint: None,
+            row_lookup: None,
         }
     }
 
@@ -129,9 +129,9 @@ impl RunSpec {
         Self { reads_pauses: false, ..self }
     }
 
-    /// Makes this a try of an idempotent call with `db`, if there is a hint.
-    pub(crate) fn with_hint(self, hint: Option<&Arc<Hint>>) -> Self {
-        Self { hint: hint.cloned(), ..self }
+    /// Makes this a try of an idempotent call with `db`, if there is a lookup.
+    pub(crate) fn with_row_lookup(self, row_lookup: Option<&Arc<RowLookup>>) -> Self {
+        Self { row_lookup: row_lookup.cloned(), ..self }
     }
 
     /// Counts the failed attempts of this host as the caller's own, which does not remember them.
@@ -262,13 +262,13 @@ impl RunSpec {
         self.target.trigger.as_ref().filter(|trigger| trigger.is_rerun).map(|trigger| trigger.id.as_str())
     }
 
-    pub(super) fn approach(&self) -> Approach {
-        self.hint.as_ref().map(|hint| hint.approach).unwrap_or_default()
+    pub(super) fn lookup_options(&self) -> LookupOptions {
+        self.row_lookup.as_ref().map(|row_lookup| row_lookup.options).unwrap_or_default()
     }
 
     /// Returns the `run` of the row that is named by a marker which this run has overruled.
     pub(crate) fn overruled_row(&self) -> Option<String> {
-        self.hint.as_ref()?.row()
+        self.row_lookup.as_ref()?.row()
     }
 
     /// Returns the settings with which it joins the list of jobs at its start, if it does.
@@ -345,8 +345,8 @@ impl RunSpec {
         Some(RunningWork { token: token.get(), work: self.slot()?.work(), count, by: String::new() })
     }
 
-    pub(super) fn patience<'a>(&'a self, client: &'a Leasehold, time: Duration) -> Patience<'a> {
-        Patience { client, time, on_retry: &*self.on_retry }
+    pub(super) fn retry_budget<'a>(&'a self, client: &'a Leasehold, time: Duration) -> RetryBudget<'a> {
+        RetryBudget { client, time, on_retry: &*self.on_retry }
     }
 
     /// Returns its attempts and for how long their markers last: beyond the slot's own, and beyond every standby that
@@ -363,7 +363,7 @@ impl RunSpec {
     pub(crate) fn lifetime_of_row(&self, committed: Option<&Committed>) -> Duration {
         match committed.and_then(|committed| committed.recovered_for) {
             Some(left) => left,
-            None if self.hint.as_ref().is_some_and(|hint| hint.is_forever) => FOREVER,
+            None if self.row_lookup.as_ref().is_some_and(|row_lookup| row_lookup.is_forever) => FOREVER,
             None => self.marker_lifetime,
         }
     }
@@ -371,7 +371,11 @@ impl RunSpec {
     /// A marker ends with its row, unless a call has stored that row for ever. That may have been another call, years ago.
     fn lifetime_of_marker(&self, committed: Option<&Committed>) -> Duration {
         let of_row = self.lifetime_of_row(committed);
-        if self.hint.is_some() && of_row > FOREVER / 2 { of_row.min(self.marker_lifetime) } else { of_row }
+        if self.row_lookup.is_some() && of_row > FOREVER / 2 {
+            of_row.min(self.marker_lifetime)
+        } else {
+            of_row
+        }
     }
 
     /// Builds the marker that says that its slot is done.

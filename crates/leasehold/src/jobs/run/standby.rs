@@ -235,8 +235,8 @@ impl Standby {
 
     /// Adds facts to the observations. It first removes a marker that the run overrules.
     fn observe(&mut self, client: &Leasehold, facts: &mut Facts) {
-        if let Some(hint) = &self.spec.hint {
-            facts.marker = facts.marker.take().and_then(|marker| hint.weigh(marker));
+        if let Some(row_lookup) = &self.spec.row_lookup {
+            facts.marker = facts.marker.take().and_then(|marker| row_lookup.weigh(marker));
         }
         self.observations.update(facts, &self.spec.settings, client.clock().now());
     }

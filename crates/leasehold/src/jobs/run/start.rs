@@ -22,7 +22,7 @@ use crate::jobs::facts::entry::{self, Entry, Names};
 use crate::jobs::facts::lock::LockState;
 use crate::jobs::facts::marker;
 use crate::jobs::facts::read::Facts;
-use crate::jobs::facts::retry::{Patience, may_pass};
+use crate::jobs::facts::retry::{RetryBudget, may_pass};
 use crate::jobs::facts::statement::RunningWork;
 use crate::jobs::outcome::{AttemptEnd, GiveUp, Refusal, Warning};
 use crate::markers;
@@ -108,8 +108,8 @@ struct Starting<'a, F> {
 }
 
 impl<'a, F: Fn() -> bool> Starting<'a, F> {
-    fn patience(&self) -> Patience<'a> {
-        self.spec.patience(self.client, self.writes.runner.retry_for)
+    fn retry_budget(&self) -> RetryBudget<'a> {
+        self.spec.retry_budget(self.client, self.writes.runner.retry_for)
     }
 
     async fn read_entry(&self) -> Option<Entry> {
@@ -185,14 +185,16 @@ impl<'a, F: Fn() -> bool> Starting<'a, F> {
                     }
                     return Ok(());
                 }
-                Some(Err(error)) if may_pass(&error) && (self.patience().time.is_zero() || !is_held()) => {
+                Some(Err(error))
+                    if may_pass(&error) && (self.retry_budget().time.is_zero() || !is_held()) =>
+                {
                     return Err(error);
                 }
                 Some(Err(error)) => (spec.on_retry)(&error),
                 None => {}
             }
         }
-        series.put(&own, lasting, self.patience(), is_held).await?;
+        series.put(&own, lasting, self.retry_budget(), is_held).await?;
         series.remove(outdated);
         Ok(())
     }
@@ -204,7 +206,7 @@ impl<'a, F: Fn() -> bool> Starting<'a, F> {
         let started_ago = std::mem::take(&mut attempt.marker.age);
         attempt.text.end = Some(end);
         let Some((series, lasting)) = spec.series(client)? else { return Ok(attempt) };
-        if let Some(first) = series.put(&attempt.text, lasting, self.patience(), || true).await? {
+        if let Some(first) = series.put(&attempt.text, lasting, self.retry_budget(), || true).await? {
             return Ok(first);
         }
         let AttemptText { token, count, holder, .. } = &attempt.text;
@@ -227,7 +229,7 @@ impl<'a, F: Fn() -> bool> Starting<'a, F> {
         let Some(marker) = spec.slot_marker(client, runner, None, None)? else { return Ok(None) };
         // All jobs in an enclosing run have the same token.
         let own = if spec.enclosed.is_none() { Some(runner.token) } else { None };
-        match self.writes.marker.write(marker, ready(None), self.patience(), |_| is_held()).await? {
+        match self.writes.marker.write(marker, ready(None), self.retry_budget(), |_| is_held()).await? {
             Some(Warning::RanTwice(other)) if !markers::is_start_of(&other, own) => {
                 Ok(Some(Refusal::Done(*other)))
             }

@@ -17,7 +17,7 @@ use crate::client::Leasehold;
 use crate::history::RecordText;
 use crate::jobs::decide::limits;
 use crate::jobs::decide::observations::PreviousAttempt;
-use crate::jobs::decide::settle::{self, Settlement};
+use crate::jobs::decide::settle::{self, FinalWrites};
 use crate::jobs::facts::attempts::AttemptText;
 use crate::jobs::facts::definition::Definition;
 use crate::jobs::facts::record::PendingPast;
@@ -85,7 +85,7 @@ impl Started {
         let Some(attempt) = self.writes.attempt.clone() else { return Ok(()) };
         let Some((series, lasting)) = self.spec().series(client)? else { return Ok(()) };
         let text = AttemptText { reaches_limit: true, ..attempt };
-        series.put(&text, lasting, self.spec().patience(client, Duration::ZERO), || false).await.map(drop)
+        series.put(&text, lasting, self.spec().retry_budget(client, Duration::ZERO), || false).await.map(drop)
     }
 
     /// Returns how it has ended, if it has.
@@ -116,10 +116,10 @@ impl Started {
     }
 
     /// Decides what the ending writes, and notes it, so that the next attempt can follow before it is stored.
-    pub(super) fn settle(&self, client: &Leasehold, end: &RunEnd) -> Settlement {
-        let settlement = settle::settle(end, &self.spec().settings);
-        self.writes.note_end(client, settlement.end);
-        settlement
+    pub(super) fn settle(&self, client: &Leasehold, end: &RunEnd) -> FinalWrites {
+        let final_writes = settle::settle(end, &self.spec().settings);
+        self.writes.note_end(client, final_writes.end);
+        final_writes
     }
 
     /// Prepares its record. That is empty if the run has had its record.

@@ -14,7 +14,7 @@ use crate::config::OnceAfter;
 use crate::jobs::facts::attempts::{AttemptText, Count};
 use crate::jobs::facts::entry;
 use crate::jobs::facts::marker::{OwnMarker, Progress};
-use crate::jobs::facts::retry::{Patience, ledger_error};
+use crate::jobs::facts::retry::{RetryBudget, ledger_error};
 use crate::jobs::facts::statement::{RunningWork, WorkMarker};
 use crate::jobs::outcome::{AttemptEnd, Warning};
 use crate::markers::new_key;
@@ -33,11 +33,11 @@ pub(super) struct Writes {
     /// The key of its start in the list of jobs.
     listed_start: OnceLock<String>,
     /// The work and its time limit may both end the run, from different tasks.
-    end: Mutex<End>,
+    end: Mutex<AttemptEndWrite>,
 }
 
 #[derive(Debug, Default)]
-struct End {
+struct AttemptEndWrite {
     /// How and when the attempt has ended. The first ending stands.
     noted: Option<(AttemptEnd, BootTime)>,
     progress: Progress,
@@ -117,7 +117,7 @@ impl Writes {
         }
     }
 
-    fn end(&self) -> MutexGuard<'_, End> {
+    fn end(&self) -> MutexGuard<'_, AttemptEndWrite> {
         self.end.lock().ignore_poison()
     }
 
@@ -159,14 +159,14 @@ impl Writes {
     /// Stores the ending that was noted, if the job stores attempts. After an error, it tries again while `may_retry`.
     pub(super) async fn store_end(
         &self,
-        patience: Patience<'_>,
+        budget: RetryBudget<'_>,
         may_retry: &impl Fn() -> bool,
     ) -> Option<Warning> {
         let text = self.unstored_end()?;
         self.end().progress = Progress::Writing;
         let put = Box::pin(async {
-            let Some((series, lasting)) = self.spec.series(patience.client)? else { return Ok(()) };
-            series.put(&text, lasting, patience, may_retry).await.map(drop)
+            let Some((series, lasting)) = self.spec.series(budget.client)? else { return Ok(()) };
+            series.put(&text, lasting, budget, may_retry).await.map(drop)
         });
         let stored: Result<()> = put.await;
         self.end().progress = if stored.is_ok() { Progress::Written } else { Progress::Failed };
@@ -180,10 +180,10 @@ impl Writes {
         self.note_end(client, AttemptEnd::Stopped);
         let retries = !self.runner.retry_for.is_zero();
         let time = if retries { client.client.shared.timeout } else { Duration::ZERO };
-        let patience = self.spec.patience(client, time);
+        let budget = self.spec.retry_budget(client, time);
         let unlist = Box::pin(self.withdraw_listed_start(client));
         let (warning, unstored, ()) =
-            join3(self.marker.withdraw(patience), self.store_end(patience, &|| true), unlist).await;
+            join3(self.marker.withdraw(budget), self.store_end(budget, &|| true), unlist).await;
         warning.or(unstored)
     }
 }

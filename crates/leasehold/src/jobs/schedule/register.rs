@@ -15,7 +15,7 @@ use crate::jobs::facts::definition::{Counts, Definition};
 use crate::jobs::facts::entry::{self, Fact, Names};
 use crate::jobs::facts::requests;
 use crate::jobs::facts::retry::may_pass;
-use crate::jobs::facts::schedules::{self, ClockOffset, End, Schedules};
+use crate::jobs::facts::schedules::{self, ClockOffset, EndReason, Schedules};
 use crate::jobs::policy::Role;
 use crate::jobs::settings::{JobSettings, Recording};
 
@@ -63,7 +63,7 @@ async fn store_schedule(client: &Leasehold, line: &Line, reason: Reason) -> Resu
     let own = own_schedules(client, line);
     stored.register(&own.schedule, job.firings.as_period().period().keep()).await?;
     let is_edit = reason == Reason::Load && edits::replaces_others(job, stored.in_force_for(&own.schedule));
-    if is_edit && stored.end(End::Replaced, |schedule| !own.contains(schedule)).await? {
+    if is_edit && stored.end(EndReason::Replaced, |schedule| !own.contains(schedule)).await? {
         requests::announce_ends(client, vec![job.name.as_str()]).await?;
     }
     Ok(stored.has_other_than(&own))

@@ -1,4 +1,4 @@
-//! The firings of one job that `leasehold trigger` has asked for. Each has a lane of its own, beside that of the schedule.
+//! The firings of one job that `leasehold trigger` has asked for. Each has a loop of its own, beside that of the schedule.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -8,15 +8,15 @@ use leasehold_core::Result;
 use tokio_util::sync::CancellationToken;
 
 use super::firing::Firing;
+use super::firing_loop::{FiringLoop, Shared};
 use super::inbox::{Inbox, OpenOrder, Recipient};
-use super::lane::{Lane, Shared};
 use crate::jobs::decide::scheduler::step::Event;
 
 pub(super) struct Requested {
     shared: Shared,
     recipient: Arc<Recipient>,
     /// With the ids of their requests.
-    lanes: Vec<(String, Lane)>,
+    loops: Vec<(String, FiringLoop)>,
     _inbox: Arc<Inbox>,
 }
 
@@ -25,19 +25,19 @@ impl Requested {
     pub(super) fn new(shared: Shared, stop: CancellationToken) -> Self {
         let recipient = Arc::new(Recipient::new(shared.line.clone(), shared.reporter.clone(), stop));
         let _inbox = Inbox::join(&shared.client, &recipient);
-        Self { shared, recipient, lanes: Vec::new(), _inbox }
+        Self { shared, recipient, loops: Vec::new(), _inbox }
     }
 
     /// Waits until a try for a request is worthwhile. It is cancel safe.
     pub(super) async fn next_firing(&mut self) -> Result<Firing> {
         loop {
-            self.update_lanes();
+            self.update_loops();
             let changed = pin!(self.recipient.changed.notified());
-            if self.lanes.is_empty() {
+            if self.loops.is_empty() {
                 changed.await;
                 continue;
             }
-            let tries = self.lanes.iter_mut().map(|(_, lane)| Box::pin(lane.next_try()));
+            let tries = self.loops.iter_mut().map(|(_, firing_loop)| Box::pin(firing_loop.next_try()));
             if let Either::Left(((offered, _, _), _)) = select(select_all(tries), changed).await
                 && let Some(firing) = offered?
             {
@@ -46,21 +46,21 @@ impl Requested {
         }
     }
 
-    /// Returns each lane with the id of its request.
-    pub(super) fn lanes(&mut self) -> impl Iterator<Item = (&str, &mut Lane)> {
-        self.lanes.iter_mut().map(|(id, lane)| (id.as_str(), lane))
+    /// Returns each loop with the id of its request.
+    pub(super) fn loops(&mut self) -> impl Iterator<Item = (&str, &mut FiringLoop)> {
+        self.loops.iter_mut().map(|(id, firing_loop)| (id.as_str(), firing_loop))
     }
 
-    fn update_lanes(&mut self) {
+    fn update_loops(&mut self) {
         let mut orders = self.recipient.orders();
         orders.retain(|open| !self.shared.progress.position().has_finished_request(&open.order.trigger.id));
-        self.lanes.retain(|(id, _)| orders.iter().any(|open| open.order.trigger.id == *id));
+        self.loops.retain(|(id, _)| orders.iter().any(|open| open.order.trigger.id == *id));
         for OpenOrder { order, until } in orders {
-            if self.lanes.iter().all(|(id, _)| *id != order.trigger.id) {
+            if self.loops.iter().all(|(id, _)| *id != order.trigger.id) {
                 let id = order.trigger.id.clone();
-                let mut lane = Lane::new(self.shared.clone());
-                lane.tell(Event::Triggered { trigger: order.trigger, window: order.at..until });
-                self.lanes.push((id, lane));
+                let mut firing_loop = FiringLoop::new(self.shared.clone());
+                firing_loop.tell(Event::Triggered { trigger: order.trigger, window: order.at..until });
+                self.loops.push((id, firing_loop));
             }
         }
     }

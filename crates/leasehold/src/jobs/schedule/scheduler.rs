@@ -1,4 +1,4 @@
-//! The scheduler of one job. It follows the schedule in one lane, and each request of `leasehold trigger` in another.
+//! The scheduler of one job. It follows the schedule in one loop, and each request of `leasehold trigger` in another.
 
 use std::fmt;
 use std::pin::pin;
@@ -9,7 +9,7 @@ use leasehold_core::Result;
 use tokio_util::sync::CancellationToken;
 
 use super::firing::Firing;
-use super::lane::{Lane, Shared, now};
+use super::firing_loop::{FiringLoop, Shared, now};
 use super::launcher::Launcher;
 use super::progress::Progress;
 use super::reporter::Reporter;
@@ -18,9 +18,9 @@ use crate::client::Leasehold;
 use crate::jobs::decide::scheduler::line::{Line, ScheduledJob};
 use crate::jobs::decide::scheduler::step::{Event, TryResult};
 
-/// The loop of one job.
+/// The scheduler of one job.
 pub struct Scheduler {
-    scheduled: Lane,
+    scheduled: FiringLoop,
     /// It takes requests from its first wait on.
     requested: Option<Requested>,
     /// The id of the request that the last firing was for.
@@ -35,7 +35,7 @@ impl fmt::Debug for Scheduler {
 }
 
 impl Scheduler {
-    /// Creates the loop. `warn` gets each message that needs attention. Fails if the job has no period or key.
+    /// Creates the scheduler. `warn` gets each message that needs attention. Fails if the job has no period or key.
     pub fn new(
         client: Leasehold,
         job: ScheduledJob,
@@ -43,7 +43,8 @@ impl Scheduler {
         warn: impl Fn(&str) + Send + Sync + 'static,
     ) -> Result<Self> {
         let reporter = Reporter::new(job.name.clone(), warn);
-        let scheduled = Lane::new(Shared { client, line: Arc::new(Line::new(job)?), progress, reporter });
+        let scheduled =
+            FiringLoop::new(Shared { client, line: Arc::new(Line::new(job)?), progress, reporter });
         Ok(Self { scheduled, requested: None, last_request: None, stop: CancellationToken::new() })
     }
 
@@ -68,7 +69,7 @@ impl Scheduler {
         }
         while let Ok(firing) = self.next_firing().await {
             // Boxed, so that it does not enlarge an idle scheduler.
-            Box::pin(launch(self.last_lane(), firing, launcher)).await;
+            Box::pin(launch(self.last_loop(), firing, launcher)).await;
         }
     }
 
@@ -96,35 +97,38 @@ impl Scheduler {
             Either::Left((firing, _)) | Either::Right((firing, _)) => firing?,
         };
         *last_request = firing.trigger.as_ref().map(|trigger| trigger.id.clone());
-        let lanes = requested.lanes().map(|(id, lane)| (Some(id), lane)).chain([(None, scheduled)]);
-        lanes.filter(|(id, _)| *id != last_request.as_deref()).for_each(|(_, lane)| lane.note_interruption());
+        let loops =
+            requested.loops().map(|(id, firing_loop)| (Some(id), firing_loop)).chain([(None, scheduled)]);
+        loops
+            .filter(|(id, _)| *id != last_request.as_deref())
+            .for_each(|(_, firing_loop)| firing_loop.note_interruption());
         Ok(firing)
     }
 
     /// Takes the result of the try for the last firing that was returned.
     pub(crate) fn report(&mut self, result: TryResult) {
-        self.last_lane().tell(Event::TryEnded(result));
+        self.last_loop().tell(Event::TryEnded(result));
     }
 
-    fn last_lane(&mut self) -> &mut Lane {
-        let mut lanes = self.requested.iter_mut().flat_map(Requested::lanes);
+    fn last_loop(&mut self) -> &mut FiringLoop {
+        let mut loops = self.requested.iter_mut().flat_map(Requested::loops);
         let last = self.last_request.as_deref();
-        lanes.find(|(id, _)| Some(*id) == last).map_or(&mut self.scheduled, |(_, lane)| lane)
+        loops.find(|(id, _)| Some(*id) == last).map_or(&mut self.scheduled, |(_, firing_loop)| firing_loop)
     }
 }
 
-/// Makes the try that a lane has offered in another process, unless the lane takes it back.
-async fn launch(lane: &mut Lane, mut firing: Firing, launcher: &impl Launcher) {
-    let Some(turn) = take_turn(lane, launcher).await else { return };
-    let can_take_over = launcher.can_take_over() && lane.shared.client.capabilities().succession;
-    if !lane.may_start(Event::Launching { can_take_over }).await {
+/// Makes the try that a loop has offered in another process, unless the loop takes it back.
+async fn launch(firing_loop: &mut FiringLoop, mut firing: Firing, launcher: &impl Launcher) {
+    let Some(turn) = take_turn(firing_loop, launcher).await else { return };
+    let can_take_over = launcher.can_take_over() && firing_loop.shared.client.capabilities().succession;
+    if !firing_loop.may_start(Event::Launching { can_take_over }).await {
         return;
     }
-    let placeholder = lane.take_placeholder();
+    let placeholder = firing_loop.take_placeholder();
     firing.placeholder = placeholder.as_ref().map(|placeholder| Box::new(placeholder.reference.clone()));
     let ended = launcher.start(&firing, turn);
     if firing.has_standby() {
-        lane.tell(Event::TryEnded(ended.await));
+        firing_loop.tell(Event::TryEnded(ended.await));
     }
     if let Some(placeholder) = placeholder {
         placeholder.finish().await;
@@ -132,11 +136,11 @@ async fn launch(lane: &mut Lane, mut firing: Firing, launcher: &impl Launcher) {
 }
 
 /// Returns a turn, unless the try is no longer wanted after the wait for it.
-async fn take_turn<L: Launcher>(lane: &mut Lane, launcher: &L) -> Option<L::Turn> {
+async fn take_turn<L: Launcher>(firing_loop: &mut FiringLoop, launcher: &L) -> Option<L::Turn> {
     if let Some(turn) = launcher.free_turn() {
         return Some(turn);
     }
-    let Shared { client, line, reporter, .. } = &lane.shared;
+    let Shared { client, line, reporter, .. } = &firing_loop.shared;
     let waited = match line.job.longest_wait_for_turn(now(client)) {
         Some(limit) => client.clock().within(limit, launcher.next_turn()).await,
         None => Some(launcher.next_turn().await),
@@ -146,5 +150,5 @@ async fn take_turn<L: Launcher>(lane: &mut Lane, launcher: &L) -> Option<L::Turn
         return None;
     };
     let turn = turn?;
-    if lane.may_start(Event::Delayed).await { Some(turn) } else { None }
+    if firing_loop.may_start(Event::Delayed).await { Some(turn) } else { None }
 }

@@ -12,7 +12,7 @@ use crate::history::{RecordText, SkipReason};
 use crate::jobs::decide::next::Next;
 use crate::jobs::decide::scheduler::due::Terms;
 use crate::jobs::decide::scheduler::line::Line;
-use crate::jobs::decide::scheduler::step::Sight;
+use crate::jobs::decide::scheduler::step::WatchResult;
 use crate::jobs::outcome::GiveUp;
 use crate::jobs::policy::Role;
 use crate::jobs::run::spec::{Assignment, RunSpec};
@@ -45,20 +45,20 @@ impl Watcher {
     }
 
     /// Looks until the decision is no longer to wait.
-    pub(super) async fn watch(&mut self, client: &Leasehold) -> Box<Sight> {
+    pub(super) async fn watch(&mut self, client: &Leasehold) -> Box<WatchResult> {
         let next = Box::pin(self.standby.watch(client, self.ttl)).await;
-        self.sight(next)
+        self.result_of(next)
     }
 
-    pub(super) async fn look(&mut self, client: &Leasehold) -> Box<Sight> {
+    pub(super) async fn look(&mut self, client: &Leasehold) -> Box<WatchResult> {
         let next = Box::pin(self.standby.look(client, self.ttl)).await;
-        self.sight(next)
+        self.result_of(next)
     }
 
-    fn sight(&self, next: Result<Next>) -> Box<Sight> {
+    fn result_of(&self, next: Result<Next>) -> Box<WatchResult> {
         let observations = &self.standby.observations;
         let has_read = observations.marker.last_read.is_some();
-        Box::new(Sight { next, newest_token: observations.newest_token, has_read })
+        Box::new(WatchResult { next, newest_token: observations.newest_token, has_read })
     }
 
     /// Makes the next watch look at once.

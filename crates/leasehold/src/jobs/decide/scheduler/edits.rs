@@ -9,7 +9,7 @@ use crate::jobs::decide::timetable::Timetable;
 use crate::jobs::facts::crontabs::{Lines, Load, Versions};
 use crate::jobs::facts::definition::Definition;
 use crate::jobs::facts::entry::Entry;
-use crate::jobs::facts::schedules::End;
+use crate::jobs::facts::schedules::EndReason;
 
 /// The longest that a rolling restart is expected to take.
 const ROLLOUT: Duration = Duration::from_secs(86_400);
@@ -83,7 +83,7 @@ pub(crate) fn judge(versions: Versions, own: &str) -> JudgedLoads {
 pub(crate) struct Departure {
     /// The schedules that end.
     pub(crate) schedules: Vec<String>,
-    pub(crate) end: End,
+    pub(crate) end: EndReason,
     pub(crate) retires: bool,
 }
 
@@ -96,8 +96,8 @@ pub(crate) fn departures(former: &Lines, current: &Lines, may_retire: bool) -> B
         if current_schedules.contains(&(&line.job, &line.schedule)) {
             continue;
         }
-        let end = if current_jobs.contains(&line.job) { End::Replaced } else { End::Removed };
-        let retires = may_retire && line.is_generated && end == End::Removed;
+        let end = if current_jobs.contains(&line.job) { EndReason::Replaced } else { EndReason::Removed };
+        let retires = may_retire && line.is_generated && end == EndReason::Removed;
         let departure = Departure { schedules: Vec::new(), end, retires };
         departures.entry(line.job.clone()).or_insert(departure).schedules.push(line.schedule.clone());
     }
@@ -149,9 +149,9 @@ mod tests {
         assert_eq!(
             found,
             [
-                ("app:moved", End::Replaced, false),
-                ("app:removed", End::Removed, true),
-                ("named", End::Removed, false)
+                ("app:moved", EndReason::Replaced, false),
+                ("app:removed", EndReason::Removed, true),
+                ("named", EndReason::Removed, false)
             ]
         );
         assert!(departures(&former, &current, false).values().all(|departure| !departure.retires));

@@ -1,4 +1,4 @@
-//! The states of a lane, and the transitions between them. A lane pursues one firing at a time: either those of a job's
+//! The states of a firing loop, and the transitions between them. A loop pursues one firing at a time: either those of a job's
 //! schedule, or the one that a request of `leasehold trigger` has asked for.
 //!
 //! ```text
@@ -19,7 +19,7 @@ use super::due::{Due, UncheckedTry};
 use super::line::Line;
 use super::placeholder;
 use super::position::{OpenFiring, Position, TakenUp};
-use super::step::{Action, Event, Report, Sight, TryResult, Warning};
+use super::step::{Action, Event, Report, TryResult, Warning, WatchResult};
 use super::waits::{self, Backoff, Now, REGISTER_EVERY};
 use crate::history::{Outcome, RecordText, SkipReason, micros};
 use crate::jobs::decide::next::{GRACE, Next, Passed};
@@ -31,7 +31,7 @@ use crate::jobs::outcome::{GiveUp, Refusal};
 /// One failed start may be an accident, such as a refused connection.
 const FAILED_STARTS_TO_RECORD: u32 = 2;
 
-/// What a lane is doing. `errors` counts the failed polls since it became idle, and `began` is a wall-clock time.
+/// What a loop is doing. `errors` counts the failed polls since it became idle, and `began` is a wall-clock time.
 #[derive(Debug, Default)]
 pub(crate) enum State {
     /// No firing is due, and no action is under way.
@@ -52,14 +52,14 @@ pub(crate) enum State {
     /// The firing is too late for the catch-up. It looks for a request that runs it anyway.
     Missing(Box<Due>),
     /// It logs or stores something about the firing.
-    Reporting(Box<Due>, Sequel),
+    Reporting(Box<Due>, AfterReport),
     /// It delays its next look.
     BackingOff(Box<Due>),
     /// The store has failed before the standby could begin. It waits, and then begins again.
     AwaitingStore(Box<Due>),
     /// The caller has a try.
     Trying(Box<Due>),
-    /// That try has had to wait, so the lane looks whether it is still worthwhile.
+    /// That try has had to wait, so the loop looks whether it is still worthwhile.
     Rechecking(Box<Due>),
     /// It claims a placeholder for that try.
     Claiming(Box<Due>),
@@ -73,13 +73,13 @@ pub(crate) enum State {
 
 /// What follows a report.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Sequel {
+pub(crate) enum AfterReport {
     BackOff,
     AwaitStore,
     Leave,
 }
 
-/// What a lane keeps from one firing to the next. Unlike its [`Position`], it begins afresh at a reload.
+/// What a loop keeps from one firing to the next. Unlike its [`Position`], it begins afresh at a reload.
 #[derive(Debug, Default)]
 pub(crate) struct Calendar {
     /// From the latest firing to the next, as last computed.
@@ -99,7 +99,7 @@ impl Calendar {
 pub(crate) struct Context<'a> {
     pub(crate) line: &'a Line,
     pub(crate) calendar: &'a mut Calendar,
-    /// All lanes of a scheduler share it.
+    /// All loops of a scheduler share it.
     pub(crate) position: &'a mut Position,
 }
 
@@ -139,18 +139,18 @@ pub(crate) fn step(state: State, event: Event, now: Now, context: &mut Context<'
         }
 
         (State::Due(due) | State::BackingOff(due), Event::Done) => pursue(due, now, context),
-        (State::StandingBy(due), Event::Watched(sight)) => after_watch(due, *sight, now, context),
+        (State::StandingBy(due), Event::Watched(watched)) => after_watch(due, *watched, now, context),
         (State::StandingBy(due), Event::Overtaken) => leave(due, context),
         (State::Missing(due), Event::Polled(requests)) => {
             miss(due, &requests.unwrap_or_default(), now, context)
         }
-        (State::Reporting(due, sequel), Event::Done) => after_report(due, sequel, now, context),
+        (State::Reporting(due, next), Event::Done) => after_report(due, next, now, context),
         (State::AwaitingStore(due), Event::Done) if now.wall >= due.window.end => leave(due, context),
         (State::AwaitingStore(due), Event::Done) => stand_by_afresh(*due, now, context),
 
         (State::Trying(due), Event::Delayed) if due.is_last_try => (State::Trying(due), Action::Start),
         (State::Trying(due), Event::Delayed) => (State::Rechecking(due), Action::Look),
-        (State::Rechecking(due), Event::Watched(sight)) => after_recheck(due, &sight, now),
+        (State::Rechecking(due), Event::Watched(watched)) => after_recheck(due, &watched, now),
         (State::Trying(due), Event::Launching { can_take_over }) => {
             match placeholder::ttl(&context.line.job, &due, now) {
                 Some(ttl) if can_take_over => (State::Claiming(due), Action::ClaimPlaceholder { ttl }),
@@ -167,7 +167,7 @@ pub(crate) fn step(state: State, event: Event, now: Now, context: &mut Context<'
         (State::Claiming(due), Event::Claimed { is_busy: false }) => (State::Trying(due), Action::Start),
         (State::Trying(due), Event::TryEnded(result)) => after_try(due, result, now, context),
 
-        (State::Concluding(due), Event::Watched(sight)) => conclude(due, *sight, context),
+        (State::Concluding(due), Event::Watched(watched)) => conclude(due, *watched, context),
         (State::StoringResult(due), Event::Done) => close(*due, context),
 
         // The event answers no action of this state.
@@ -209,7 +209,7 @@ fn wake(errors: u32, now: Now, context: &mut Context<'_>) -> Transition {
     take_up_or_poll(errors, now, context)
 }
 
-/// Takes up the latest firing. If that has been dealt with, the lane is idle.
+/// Takes up the latest firing. If that has been dealt with, the loop is idle.
 fn take_up_or_poll(errors: u32, now: Now, context: &mut Context<'_>) -> Transition {
     let job = &context.line.job;
     let Calendar { window, registered_at } = &mut *context.calendar;
@@ -273,10 +273,10 @@ fn pursue(due: Box<Due>, now: Now, context: &mut Context<'_>) -> Transition {
     (State::StandingBy(due), Action::Watch { until })
 }
 
-fn after_watch(due: Box<Due>, sight: Sight, now: Now, context: &mut Context<'_>) -> Transition {
-    match sight.next {
+fn after_watch(due: Box<Due>, watched: WatchResult, now: Now, context: &mut Context<'_>) -> Transition {
+    match watched.next {
         Ok(Next::Claim(_) | Next::Close(..) | Next::Wait(_)) => {
-            offer_or_back_off(due, sight.newest_token, now, context)
+            offer_or_back_off(due, watched.newest_token, now, context)
         }
         Ok(Next::Skip(refusal)) => match report_of(&refusal, &due) {
             Some(report) => report_and_leave(due, report),
@@ -285,13 +285,13 @@ fn after_watch(due: Box<Due>, sight: Sight, now: Now, context: &mut Context<'_>)
         Ok(Next::Pass { why: Passed::Settled }) => leave(due, context),
         Ok(Next::Pass { why: Passed::NotInForce }) => {
             let warning = Warning::NotInForce { at: due.window.start };
-            (State::Reporting(due, Sequel::Leave), warn(warning))
+            (State::Reporting(due, AfterReport::Leave), warn(warning))
         }
         Ok(Next::Pass { why: Passed::Missed }) => {
             let at = due.window.start;
             (State::Missing(due), Action::FindRequests { at })
         }
-        Err(error) => after_outage(due, error, sight.has_read, now, context),
+        Err(error) => after_outage(due, error, watched.has_read, now, context),
     }
 }
 
@@ -357,13 +357,13 @@ fn after_outage(
     }
     if due.is_reopened() || (due.open.late.is_some() && !has_read) {
         // The outage must not use up the standby of a scheduler that has yet to learn whether the firing counts.
-        return (State::Reporting(due, Sequel::AwaitStore), warn(Warning::Outage(error)));
+        return (State::Reporting(due, AfterReport::AwaitStore), warn(Warning::Outage(error)));
     }
     if now.boot < due.ends() {
-        return (State::Reporting(due, Sequel::BackOff), warn(Warning::Outage(error)));
+        return (State::Reporting(due, AfterReport::BackOff), warn(Warning::Outage(error)));
     }
     let warning = Warning::MayHaveMissed { at: due.window.start, error };
-    (State::Reporting(due, Sequel::Leave), warn(warning))
+    (State::Reporting(due, AfterReport::Leave), warn(warning))
 }
 
 /// Returns what to report of a refusal, unless the work is done or has been reported. A skip is stored only for a reason
@@ -403,26 +403,26 @@ fn miss(due: Box<Due>, requests: &[RequestId], now: Now, context: &mut Context<'
 }
 
 fn report_and_leave(due: Box<Due>, report: Report) -> Transition {
-    (State::Reporting(due, Sequel::Leave), Action::Report(Box::new(report)))
+    (State::Reporting(due, AfterReport::Leave), Action::Report(Box::new(report)))
 }
 
-fn after_report(mut due: Box<Due>, sequel: Sequel, now: Now, context: &mut Context<'_>) -> Transition {
+fn after_report(mut due: Box<Due>, next: AfterReport, now: Now, context: &mut Context<'_>) -> Transition {
     // After an outage, an unchanged store says nothing about the last try.
     due.tries.unchecked = None;
-    match sequel {
-        Sequel::BackOff => back_off(due, None, now),
-        Sequel::AwaitStore => {
+    match next {
+        AfterReport::BackOff => back_off(due, None, now),
+        AfterReport::AwaitStore => {
             let backoff = Backoff::before_firing(due.tries.setbacks, due.window.end, now);
             due.tries.setbacks += 1;
             (State::AwaitingStore(due), Action::BackOff { backoff, record: None })
         }
-        Sequel::Leave => leave(due, context),
+        AfterReport::Leave => leave(due, context),
     }
 }
 
 /// Decides whether a try that has waited for its turn still starts.
-fn after_recheck(mut due: Box<Due>, sight: &Sight, now: Now) -> Transition {
-    let is_worthwhile = matches!(sight.next, Ok(Next::Claim(_) | Next::Close(..)) | Err(_));
+fn after_recheck(mut due: Box<Due>, watched: &WatchResult, now: Now) -> Transition {
+    let is_worthwhile = matches!(watched.next, Ok(Next::Claim(_) | Next::Close(..)) | Err(_));
     // Once the standby is over, only the try can report what is in the way.
     if is_worthwhile || now.boot >= due.ends() {
         return (State::Trying(due), Action::Start);
@@ -464,7 +464,7 @@ fn after_failure(mut due: Box<Due>, reason: String, now: Now, context: &mut Cont
     (State::Due(due), Action::Nothing)
 }
 
-/// Stops pursuing a firing. The sender of a request is waiting for a result, so its lane first looks for one.
+/// Stops pursuing a firing. The sender of a request is waiting for a result, so its loop first looks for one.
 fn leave(mut due: Box<Due>, context: &mut Context<'_>) -> Transition {
     if due.open.trigger.is_none() {
         return close(*due, context);
@@ -474,13 +474,13 @@ fn leave(mut due: Box<Due>, context: &mut Context<'_>) -> Transition {
 }
 
 /// Stores the result of a request, unless another scheduler may still pursue it.
-fn conclude(due: Box<Due>, sight: Sight, context: &mut Context<'_>) -> Transition {
-    let (Some(trigger), Ok(next)) = (&due.open.trigger, sight.next) else { return close(*due, context) };
+fn conclude(due: Box<Due>, watched: WatchResult, context: &mut Context<'_>) -> Transition {
+    let (Some(trigger), Ok(next)) = (&due.open.trigger, watched.next) else { return close(*due, context) };
     let failure = match next {
         Next::Skip(Refusal::Done(_) | Refusal::Paused { is_done: true, .. }) | Next::Pass { .. } => None,
         Next::Skip(Refusal::GaveUp(why)) if why != GiveUp::OutOfTime => Some(why.to_string()),
         // The scheduler of an attempt that fails stands by afresh.
-        _ if sight.newest_token > 0 && !due.open.has_failed => return close(*due, context),
+        _ if watched.newest_token > 0 && !due.open.has_failed => return close(*due, context),
         Next::Skip(_) | Next::Claim(_) | Next::Close(..) | Next::Wait(_) => {
             Some("it could not start before its standby ended".to_owned())
         }

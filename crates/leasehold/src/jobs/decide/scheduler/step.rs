@@ -102,7 +102,7 @@ pub(crate) enum Action {
         id: String,
         result: TriggerResult,
     },
-    /// End the lane of that request, or of a removed line.
+    /// End the loop of that request, or of a removed line.
     End,
 }
 
@@ -124,7 +124,7 @@ pub(crate) enum Event {
     TakenUp {
         has_registered: bool,
     },
-    Watched(Box<Sight>),
+    Watched(Box<WatchResult>),
     /// The try that was offered has had to wait for its turn.
     Delayed,
     /// The caller is about to start a process for that try.
@@ -140,7 +140,7 @@ pub(crate) enum Event {
 
 /// What a standby has found.
 #[derive(Debug)]
-pub(crate) struct Sight {
+pub(crate) struct WatchResult {
     pub(crate) next: Result<Next>,
     /// The token of the newest attempt, or 0.
     pub(crate) newest_token: u64,

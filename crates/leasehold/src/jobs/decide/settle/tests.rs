@@ -21,7 +21,7 @@ fn run(work: WorkResult, loss: Option<LostReason>) -> RunEnd {
 
 /// Returns the attempt's ending, the change of the marker and the outcome.
 fn describe(run: &RunEnd, settings: &JobSettings) -> String {
-    let Settlement { end, marker, .. } = settle(run, settings);
+    let FinalWrites { end, marker, .. } = settle(run, settings);
     let outcome = outcome(run, run.lease.as_ref().err(), marker == MarkerChange::Write, settings);
     format!("{end:?} {marker:?} {}", outcome.map_or_else(|| "-".to_owned(), |outcome| outcome.to_string()))
 }

@@ -1,4 +1,4 @@
-//! Each row has a lane, what happens to it, and what it does next.
+//! Each row has a machine, what happens to it, and what it does next.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +57,7 @@ fn without_standby() -> ScheduledJob {
     ScheduledJob { excludes_standby: true, ..hourly() }
 }
 
-struct Lane {
+struct Machine {
     line: Line,
     calendar: Calendar,
     position: Position,
@@ -67,7 +67,7 @@ struct Lane {
     actions: Vec<String>,
 }
 
-impl Lane {
+impl Machine {
     /// A scheduler that starts this many seconds after the firing.
     fn new(job: ScheduledJob, late: u64) -> Self {
         Self {
@@ -107,11 +107,11 @@ impl Lane {
     }
 
     fn sees(self, next: Next, newest_token: u64) -> Self {
-        self.on(Event::Watched(Box::new(Sight { next: Ok(next), newest_token, has_read: true })))
+        self.on(Event::Watched(Box::new(WatchResult { next: Ok(next), newest_token, has_read: true })))
     }
 
     fn sees_outage(self, has_read: bool) -> Self {
-        self.on(Event::Watched(Box::new(Sight { next: Err(error()), newest_token: 0, has_read })))
+        self.on(Event::Watched(Box::new(WatchResult { next: Err(error()), newest_token: 0, has_read })))
     }
 
     fn sees_free_lock(self) -> Self {
@@ -215,39 +215,39 @@ fn found(ids: &[&str]) -> Event {
     Event::Polled(Ok(ids.iter().map(|id| RequestId((*id).to_owned())).collect()))
 }
 
-/// A lane that has taken up the firing this many seconds late.
-fn starting(job: ScheduledJob, late: u64) -> Lane {
-    Lane::new(job, late).on(Event::Resume)
+/// A machine that has taken up the firing this many seconds late.
+fn starting(job: ScheduledJob, late: u64) -> Machine {
+    Machine::new(job, late).on(Event::Resume)
 }
 
-fn standing_by() -> Lane {
+fn standing_by() -> Machine {
     starting(hourly(), 0)
 }
 
-/// A lane that stands by for a job with a standby of ten minutes.
-fn briefly() -> Lane {
+/// A machine that stands by for a job with a standby of ten minutes.
+fn briefly() -> Machine {
     starting(standing_by_for(Some(600)), 0)
 }
 
-fn trying() -> Lane {
+fn trying() -> Machine {
     standing_by().sees_free_lock()
 }
 
-/// A lane that polls, after it has found its firing done.
-fn idle() -> Lane {
+/// A machine that polls, after it has found its firing done.
+fn idle() -> Machine {
     standing_by().sees(done(), 1)
 }
 
-/// The lane of a request for the firing, made this many seconds after it. The request expires after two hours.
-fn triggered(job: ScheduledJob, late: u64) -> Lane {
+/// The machine of a request for the firing, made this many seconds after it. The request expires after two hours.
+fn triggered(job: ScheduledJob, late: u64) -> Machine {
     let trigger = Trigger { id: "id".to_owned(), is_rerun: false, is_earlier: false };
-    Lane::new(job, late).on(Event::Triggered { trigger, window: wall(0)..wall(late + 2 * HOUR) })
+    Machine::new(job, late).on(Event::Triggered { trigger, window: wall(0)..wall(late + 2 * HOUR) })
 }
 
 #[track_caller]
-fn check<const ROWS: usize>(rows: [(Lane, &str); ROWS]) {
-    for (row, (lane, expected)) in rows.into_iter().enumerate() {
-        assert_eq!(lane.actions.join(", "), expected, "row {row}");
+fn check<const ROWS: usize>(rows: [(Machine, &str); ROWS]) {
+    for (row, (machine, expected)) in rows.into_iter().enumerate() {
+        assert_eq!(machine.actions.join(", "), expected, "row {row}");
     }
 }
 
@@ -274,14 +274,14 @@ fn a_firing_is_late_only_if_the_scheduler_was_not_up_for_it() {
 
 #[test]
 fn a_clock_that_is_set_back_repeats_no_firing() {
-    let mut lane = idle().on(found(&[]));
-    lane.now.wall -= micros(secs(600));
-    check([(lane.on(Event::Done), "poll")]);
+    let mut machine = idle().on(found(&[]));
+    machine.now.wall -= micros(secs(600));
+    check([(machine.on(Event::Done), "poll")]);
 }
 
 #[test]
 fn an_idle_lane_polls_with_the_others_and_backs_off_in_an_outage() {
-    let failed = |lane: Lane| lane.on(Event::Polled(Err(error())));
+    let failed = |machine: Machine| machine.on(Event::Polled(Err(error())));
     check([
         (idle(), "close, poll"),
         (idle().after(10).on(found(&[])), "sleep 20s"),
@@ -347,7 +347,7 @@ fn an_outage_uses_up_only_a_standby_that_has_begun() {
 
 #[test]
 fn a_try_that_stores_no_attempt_delays_the_next_and_is_recorded_if_it_fails_twice() {
-    let again = |lane: Lane| lane.on(Event::Done).sees_free_lock();
+    let again = |machine: Machine| machine.on(Event::Done).sees_free_lock();
     let once = || trying().fails().sees_free_lock();
     let twice = || again(once()).fails().sees_free_lock();
     check([
@@ -429,8 +429,9 @@ fn the_lane_of_a_trigger_ends_with_a_result_unless_another_scheduler_may_still_p
 
 #[test]
 fn a_firing_stays_due_after_an_abandoned_action_and_after_a_reload() {
-    let reloaded =
-        |lane: Lane| Lane { state: State::Idle, calendar: Calendar::default(), ..lane }.on(Event::Resume);
+    let reloaded = |machine: Machine| {
+        Machine { state: State::Idle, calendar: Calendar::default(), ..machine }.on(Event::Resume)
+    };
     check([
         (standing_by().on(Event::Resume), "watch until 3660"),
         (standing_by().sees_outage(true).on(Event::Resume), "watch until 3660"),

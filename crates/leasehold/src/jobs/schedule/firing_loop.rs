@@ -26,7 +26,7 @@ use crate::jobs::facts::requests::{self, RequestId};
 use crate::jobs::facts::triggers::{self, Source};
 use crate::jobs::outcome::GiveUp;
 
-/// What all lanes of a scheduler have.
+/// What all loops of a scheduler have.
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) client: Leasehold,
@@ -36,7 +36,7 @@ pub(super) struct Shared {
 }
 
 /// The firings of a job's schedule, or the one firing of a request.
-pub(super) struct Lane {
+pub(super) struct FiringLoop {
     pub(super) shared: Shared,
     state: State,
     calendar: Calendar,
@@ -50,16 +50,16 @@ pub(super) struct Lane {
 enum Pause {
     Offer(Box<Firing>),
     Start,
-    /// The lane has nothing to hand over.
+    /// The loop has nothing to hand over.
     Nothing,
 }
 
-impl Lane {
+impl FiringLoop {
     pub(super) fn new(shared: Shared) -> Self {
         Self { shared, state: State::Idle, calendar: Calendar::default(), watcher: None, placeholder: None }
     }
 
-    /// Waits until a try is worthwhile. Returns `None` once the lane's request is finished. It is cancel safe.
+    /// Waits until a try is worthwhile. Returns `None` once the loop's request is finished. It is cancel safe.
     pub(super) async fn next_try(&mut self) -> Result<Option<Firing>> {
         match self.drive(Event::Resume).await? {
             Pause::Offer(firing) => Ok(Some(*firing)),
@@ -82,7 +82,7 @@ impl Lane {
         self.update_watcher(action);
     }
 
-    /// Notes that another lane has ended its wait. It then looks at once, or frequent tries would keep it from looking.
+    /// Notes that another loop has ended its wait. It then looks at once, or frequent tries would keep it from looking.
     pub(super) fn note_interruption(&mut self) {
         if let Some(watcher) = &mut self.watcher {
             watcher.note_interruption();

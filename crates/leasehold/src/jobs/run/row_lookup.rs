@@ -14,8 +14,8 @@ pub(super) const FOREVER: Duration = Duration::from_secs(49 * 365 * 24 * 3600);
 
 /// How one try of such a call asks the lock store, and which row a marker has named.
 #[derive(Debug)]
-pub(crate) struct Hint {
-    pub(crate) approach: Approach,
+pub(crate) struct RowLookup {
+    pub(crate) options: LookupOptions,
     /// Whether the call is remembered for ever.
     pub(super) is_forever: bool,
     row: Mutex<Option<String>>,
@@ -23,7 +23,7 @@ pub(crate) struct Hint {
 
 /// How a try asks the lock store.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Approach {
+pub(crate) struct LookupOptions {
     /// Whether it stops at a busy lock in silence, because the call reads the row before it waits.
     pub(crate) is_probe: bool,
     /// Whether it takes the lease despite a marker that names a row, and leaves the decision to its claim.
@@ -32,9 +32,9 @@ pub(crate) struct Approach {
     pub(crate) waited: Duration,
 }
 
-impl Hint {
-    pub(crate) fn new(approach: Approach, is_forever: bool) -> Self {
-        Self { approach, is_forever, row: Mutex::default() }
+impl RowLookup {
+    pub(crate) fn new(options: LookupOptions, is_forever: bool) -> Self {
+        Self { options, is_forever, row: Mutex::default() }
     }
 
     /// Returns the `run` of the row that the last marker seen has named.
@@ -45,7 +45,7 @@ impl Hint {
     /// Notes the marker that a read has found, and returns it if it stops the call.
     pub(super) fn weigh(&self, marker: Marker) -> Option<Marker> {
         let row = markers::row_of(&marker);
-        let is_overruled = row.is_some() && self.approach.overrules_marker;
+        let is_overruled = row.is_some() && self.options.overrules_marker;
         *self.row.lock().ignore_poison() = row;
         if is_overruled { None } else { Some(marker) }
     }
