@@ -170,9 +170,17 @@ pub(crate) fn step(state: State, event: Event, now: Now, context: &mut Context<'
         (State::Concluding(due), Event::Watched(watched)) => conclude(due, *watched, context),
         (State::StoringResult(due), Event::Done) => close(*due, context),
 
-        // The event answers no action of this state.
-        (state, _) => (state, Action::Nothing),
+        (state, event) => reject(state, &event),
     }
+}
+
+/// Handles an event that answers no action of the state. That is a bug in the loop, because no event may be ignored: an
+/// abandoned action has no event, and is followed by `Resume`.
+///
+/// Tests fail here. A released scheduler keeps its state instead, so that its other firings still run.
+fn reject(state: State, event: &Event) -> Transition {
+    debug_assert!(false, "the state {state:?} does not expect {event:?}");
+    (state, Action::Nothing)
 }
 
 /// Goes on after a try, or after an action was abandoned. A firing that is due stays due.

@@ -280,7 +280,7 @@ fn a_clock_that_is_set_back_repeats_no_firing() {
 }
 
 #[test]
-fn an_idle_lane_polls_with_the_others_and_backs_off_in_an_outage() {
+fn an_idle_loop_polls_with_the_others_and_backs_off_in_an_outage() {
     let failed = |machine: Machine| machine.on(Event::Polled(Err(error())));
     check([
         (idle(), "close, poll"),
@@ -408,7 +408,7 @@ fn a_try_that_has_waited_for_its_turn_starts_only_if_it_is_still_worthwhile() {
 }
 
 #[test]
-fn the_lane_of_a_trigger_ends_with_a_result_unless_another_scheduler_may_still_pursue_it() {
+fn the_loop_of_a_trigger_ends_with_a_result_unless_another_scheduler_may_still_pursue_it() {
     let no_retry = GiveUp::NoRetryLeft { attempts: 1 };
     let left = || triggered(hourly(), 600).on(Event::Overtaken);
     check([
@@ -440,4 +440,11 @@ fn a_firing_stays_due_after_an_abandoned_action_and_after_a_reload() {
         (reloaded(trying().after(600).fails()), "take up and register, begin 3000s failed, watch until 3660"),
         (reloaded(idle()), "poll and register"),
     ]);
+}
+
+#[test]
+#[cfg(debug_assertions)]
+#[should_panic(expected = "does not expect TryEnded")]
+fn an_event_that_answers_no_action_is_a_bug() {
+    standing_by().fails();
 }
