@@ -28,7 +28,7 @@ pub use self::keeper::Keeper;
 pub use self::launcher::Launcher;
 pub use self::progress::Progress;
 pub use self::scheduler::Scheduler;
-pub use self::table::{Occasion, Table, TableLine};
+pub use self::table::{CrontabFile, Occasion, Table, TableLine};
 pub use crate::jobs::decide::scheduler::firings::Firings;
 pub use crate::jobs::decide::scheduler::line::{CrontabLine, ScheduledJob};
 pub use crate::jobs::decide::scheduler::placeholder::TryClaim;

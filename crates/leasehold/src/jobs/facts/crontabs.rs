@@ -3,7 +3,7 @@
 //! `lh:crontabs:HASH` has a marker for each load of another version, and a short-lived one for each running scheduler. The
 //! lines of a load are under names of their own, because some stores keep all markers of a name in one small document.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use leasehold_core::{LockName, Marker, MarkerKind, Result};
@@ -48,12 +48,16 @@ pub(crate) struct Load {
 }
 
 /// That a scheduler is running.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Heartbeat {
     pub(crate) key: String,
     pub(crate) version: String,
     /// Whether a line with a generated name, which a reload has removed, may still start its last firing.
     pub(crate) has_leaving_lines: bool,
+    /// In a response, the scheduler's `host/pid/tag`.
+    pub(crate) by: String,
+    /// In a response, the time since the heartbeat was stored.
+    pub(crate) age: Duration,
 }
 
 /// What the store has about a crontab.
@@ -61,7 +65,19 @@ pub(crate) struct Heartbeat {
 pub(crate) struct Versions {
     /// Newest first.
     pub(crate) loads: Vec<Load>,
+    /// Newest first.
     pub(crate) heartbeats: Vec<Heartbeat>,
+}
+
+impl Versions {
+    /// Returns the newest heartbeat of each running scheduler, which has two while it replaces its own.
+    pub(crate) fn schedulers(&self) -> Vec<&Heartbeat> {
+        let mut newest = BTreeMap::new();
+        for heartbeat in &self.heartbeats {
+            newest.entry(&heartbeat.by).or_insert(heartbeat);
+        }
+        newest.into_values().collect()
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -85,8 +101,12 @@ pub(crate) struct StoredCrontab<'a> {
 
 impl<'a> StoredCrontab<'a> {
     pub(crate) fn new(client: &'a Leasehold, crontab: &str) -> Result<Self> {
+        Self::in_namespace(client, crontab, client.namespace())
+    }
+
+    pub(crate) fn in_namespace(client: &'a Leasehold, crontab: &str, namespace: &str) -> Result<Self> {
         let name = LockName::parse(&format!("lh:crontabs:{}", digest(crontab)))?;
-        Ok(Self { client, name: name.within(client.namespace())? })
+        Ok(Self { client, name: name.within(namespace)? })
     }
 
     pub(crate) async fn read(&self) -> Result<Versions> {
@@ -98,7 +118,8 @@ impl<'a> StoredCrontab<'a> {
                 loads.push((millis(marker.age).saturating_add(load.ago_ms), load));
             }
             if let Some(version) = text.runs {
-                heartbeats.push(Heartbeat { key: marker.key, version, has_leaving_lines: text.leaving });
+                let Marker { key, by, age, .. } = marker;
+                heartbeats.push(Heartbeat { key, version, has_leaving_lines: text.leaving, by, age });
             }
         }
         loads.sort_by_key(|(age, _)| *age);

@@ -197,7 +197,7 @@ impl Keeper {
     async fn beat(&self, client: &Leasehold, stored: &StoredCrontab<'_>) -> Result<Versions> {
         let has_leaving_lines = self.state().leaving.iter().any(|(line, _)| line.is_generated);
         let version = self.state().version.clone();
-        let heartbeat = Heartbeat { key: new_key(), version, has_leaving_lines };
+        let heartbeat = Heartbeat { key: new_key(), version, has_leaving_lines, ..Heartbeat::default() };
         let earlier = self.state().heartbeats.clone();
         self.note_heartbeat(&heartbeat);
         stored.add_heartbeat(&heartbeat, HEARTBEAT_LIFETIME).await?;

@@ -1,9 +1,13 @@
 //! The lines that a crontab has for one store and namespace, from one load to the next.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use leasehold_core::LockName;
 
 use super::keeper::Keeper;
 use super::progress::Progress;
+use crate::config::Config;
 use crate::jobs::decide::scheduler::edits;
 use crate::jobs::decide::scheduler::line::ScheduledJob;
 
@@ -16,6 +20,15 @@ pub enum Occasion {
     Reload,
     /// The same, and the file has no job for any store. That may be an accident, so it retires nothing.
     EmptyFile,
+}
+
+/// What a crontab's file says about the jobs that it no longer schedules.
+#[derive(Debug, Clone, Default)]
+pub struct CrontabFile {
+    /// The names of the lines that are commented out, without a namespace.
+    pub commented_out: BTreeSet<LockName>,
+    /// The configuration, whose rules may give a removed line an overdue limit.
+    pub config: Option<Arc<Config>>,
 }
 
 /// A line of a front end.
@@ -31,6 +44,7 @@ pub struct Table<L> {
     lines: BTreeMap<String, (L, Progress)>,
     /// The lines of earlier loads that may still have to start a firing.
     leaving: Vec<(L, Progress)>,
+    file: CrontabFile,
     keeper: Keeper,
 }
 
@@ -42,7 +56,13 @@ impl<L: TableLine> Table<L> {
     /// Creates an empty table for the crontab with this name, if it has one.
     #[must_use]
     pub fn new(name: Option<String>) -> Self {
-        Self { lines: BTreeMap::new(), leaving: Vec::new(), keeper: Keeper::new(name) }
+        let file = CrontabFile::default();
+        Self { lines: BTreeMap::new(), leaving: Vec::new(), file, keeper: Keeper::new(name) }
+    }
+
+    /// Describes the file of the next [load](Self::load).
+    pub fn set_file(&mut self, file: CrontabFile) {
+        self.file = file;
     }
 
     /// Replaces the lines at the wall-clock time `now`.

@@ -121,11 +121,7 @@ mod tests {
             ("the store has lost the scheduler's load", "1", "2", ""),
         ] {
             let load = |version: char| Load { version: version.into(), ..Load::default() };
-            let heartbeat = |version: char| Heartbeat {
-                key: String::new(),
-                version: version.into(),
-                has_leaving_lines: false,
-            };
+            let heartbeat = |version: char| Heartbeat { version: version.into(), ..Heartbeat::default() };
             let versions = Versions {
                 loads: loads.chars().map(load).collect(),
                 heartbeats: running.chars().map(heartbeat).collect(),
