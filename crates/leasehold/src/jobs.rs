@@ -16,9 +16,11 @@
 //! | `once`, `schedule` | Jobs with the first release's outcomes; the firings of a job. |
 //! | `idempotent` | A `once` with a stored result. |
 //! | `list` | The state of every job. |
+//! | `alerts` | Which notifications that state calls for. It does no I/O. |
 //!
 //! The public items of this module are shared with the command and the service. They are not part of the stable API.
 
+pub mod alerts;
 mod decide;
 mod facts;
 mod forget;

@@ -11,7 +11,6 @@ mod loss;
 mod message;
 mod pace;
 mod reported;
-mod rules;
 mod webhook;
 
 use std::collections::BTreeMap;
@@ -20,14 +19,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold::bindings::IgnorePoison as _;
+use leasehold::jobs::alerts::{AlertSettings, Availability, Notice, Sample};
 use leasehold::jobs::list::JobStatus;
 use leasehold::{Backoff, BootTime, ConfigError, Leasehold, LockName, Result};
 use reqwest::StatusCode;
 
-use self::availability::StoreState;
 use self::message::Message;
 use self::reported::Reports;
-use self::rules::{Notice, Reported};
 use self::webhook::Webhook;
 use crate::monitor::Monitor;
 use crate::options::{Log, NotifyUrl, Options};
@@ -48,9 +46,8 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
 pub(crate) struct Notifier {
     client: Leasehold,
     webhook: Webhook,
-    /// The time between reminders.
-    repeat: Option<Duration>,
-    store: Mutex<StoreState>,
+    settings: AlertSettings,
+    availability: Mutex<Availability>,
     log: Arc<dyn Log>,
 }
 
@@ -77,8 +74,8 @@ impl Notifier {
         Ok(Self {
             client,
             webhook,
-            repeat: options.notify_repeat,
-            store: Mutex::new(StoreState::Unknown),
+            settings: AlertSettings { repeat: options.notify_repeat },
+            availability: Mutex::default(),
             log,
         })
     }
@@ -121,7 +118,7 @@ impl Notifier {
 
     async fn send_changes(&self, monitor: &Monitor, failures: &mut Failures) -> Result<()> {
         let began = self.client.clock().wall_micros();
-        let mut reports = Reports::read(&self.client).await?;
+        let mut reports = Reports::read(&self.client, self.settings.clone()).await?;
         let mut samples = monitor.watch_jobs();
         if failures.in_a_row == 0 {
             self.log.notice("this server sends the notifications");
@@ -131,7 +128,13 @@ impl Notifier {
         loop {
             let list = samples.borrow_and_update().list.clone();
             if let Some(list) = list {
-                self.send_all(&list.jobs, &mut reports, failures).await?;
+                let store = self.availability.lock().ignore_poison().state();
+                self.send_all(
+                    Sample { at: list.at, jobs: &list.jobs, retired: &[], store },
+                    &mut reports,
+                    failures,
+                )
+                .await?;
             }
             let retries = failures.in_a_row.checked_sub(1).filter(|_| !failures.jobs.is_empty());
             match retries.map(|retries| BACKOFF.delay(retries)) {
@@ -145,36 +148,24 @@ impl Notifier {
     /// Sends what is due, until a post fails.
     async fn send_all(
         &self,
-        jobs: &[JobStatus],
+        sample: Sample<'_>,
         reports: &mut Reports,
         failures: &mut Failures,
     ) -> Result<()> {
-        reports.clear_retired(jobs).await?;
-        let mut due: Vec<_> = jobs.iter().filter(|job| self.next(job, reports).is_some()).collect();
-        failures.jobs.retain(|name, _| due.iter().any(|job| job.name == *name));
+        let mut due = reports.alerts.changes(sample);
+        failures.jobs.retain(|name, _| due.iter().any(|change| change.job == *name));
         // A notification that the webhook always refuses must not hold up the others.
-        due.sort_by_key(|job| failures.jobs.get(&job.name).map(|(_, last)| *last));
-        for job in due {
-            while let Some((notice, reported)) = self.next(job, reports) {
-                if let Some(notice) = notice
-                    && !self.post(job, notice, reports, failures).await
-                {
-                    return Ok(());
-                }
-                reports.write(&job.name, reported).await?;
+        due.sort_by_key(|change| failures.jobs.get(&change.job).map(|(_, last)| *last));
+        for change in due {
+            if let Some(notice) = change.notice
+                && let Some(job) = sample.jobs.iter().find(|job| job.name == change.job)
+                && !self.post(job, notice, reports, failures).await
+            {
+                return Ok(());
             }
+            reports.write(&change.job, change.reported).await?;
         }
         Ok(())
-    }
-
-    /// Returns the job's next change, unless an outage of the store may be all that it shows.
-    fn next(&self, job: &JobStatus, reports: &Reports) -> Option<(Option<Notice>, Reported)> {
-        let (notice, reported) = rules::next(job, reports.of(job), self.repeat)?;
-        let store = *self.store.lock().ignore_poison();
-        if store.may_explain(job) && notice.is_some_and(|notice| notice.is_for_missing_start(job)) {
-            return None;
-        }
-        Some((notice, reported))
     }
 
     /// Returns whether the notification needs no further attempt.

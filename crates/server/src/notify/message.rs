@@ -3,6 +3,7 @@
 use leasehold::Leasehold;
 use leasehold::config::exact;
 use leasehold::history::EndedRun;
+use leasehold::jobs::alerts::{Event, Notice, Outage, StoreEvent};
 use leasehold::jobs::list::JobStatus;
 use leasehold_query::format::{humanize, micros, sanitize, utc_seconds};
 use leasehold_query::jobs::{JobOutput, describe_blocker, describe_failure};
@@ -10,9 +11,7 @@ use leasehold_query::json::{Time, V1};
 use leasehold_query::skips;
 use serde_json::{Value, json};
 
-use super::availability::{Change, Outage};
 use super::reported::hash;
-use super::rules::{Event, Notice};
 use crate::monitor::loss::DataLoss;
 
 #[derive(Debug)]
@@ -41,17 +40,17 @@ impl Message {
         Self { id, text, json }
     }
 
-    pub(super) fn of_outage(client: &Leasehold, change: Change, outage: &Outage) -> Self {
+    pub(super) fn of_outage(client: &Leasehold, change: StoreEvent, outage: &Outage) -> Self {
         let Outage { since, lasted, error } = outage;
         let store = client.store();
         let owner = client.owner();
         let host = &owner.host;
         let (event, text) = match change {
-            Change::Down => {
+            StoreEvent::Down => {
                 let since = utc_seconds(*since).unwrap_or_default();
                 ("store_down", format!("the store is down for the server on {host} since {since}: {error}"))
             }
-            Change::Up => {
+            StoreEvent::Up => {
                 let lasted = humanize(*lasted);
                 (
                     "store_up",
@@ -125,7 +124,7 @@ mod tests {
         let client = Leasehold::memory();
         let outage =
             Outage { since: 1_798_761_600_000_000, error: "refused".to_owned(), ..Outage::default() };
-        for (change, event) in [(Change::Down, "store_down"), (Change::Up, "store_up")] {
+        for (change, event) in [(StoreEvent::Down, "store_down"), (StoreEvent::Up, "store_up")] {
             let message = Message::of_outage(&client, change, &outage);
             let released = json!({
                 "v": 1, "id": message.id, "event": event, "namespace": "", "store": client.store(),

@@ -4,18 +4,17 @@
 //! cannot be changed, so a new one is added before the old one is removed, and the highest version counts. The age of
 //! the marker under `lh:notify:since` says when notifications were first turned on.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use leasehold::jobs::list::{JobStatus, MARKER_LIFETIME};
+use leasehold::jobs::alerts::{AlertSettings, Alerts, Event, Reported};
+use leasehold::jobs::list::MARKER_LIFETIME;
 use leasehold::{Leasehold, LockName, Marker, MarkerKind, MarkerOutcome, Result};
 use leasehold_query::format::micros;
 use leasehold_query::ledger::{DeleteMarker, ListMarkers, WriteMarker, full_name};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
-
-use super::rules::{Event, Reported};
 
 const PARTS: u128 = 16;
 
@@ -36,7 +35,6 @@ struct Text {
 #[derive(Debug, Default)]
 struct Stored {
     version: u64,
-    reported: Reported,
     keys: Vec<String>,
 }
 
@@ -44,15 +42,14 @@ struct Stored {
 #[derive(Debug)]
 pub(super) struct Reports {
     client: Leasehold,
-    /// When notifications were first turned on.
-    since: u64,
+    pub(super) alerts: Alerts,
     /// Text that keeps the ids of different stores apart.
     salt: String,
     jobs: BTreeMap<LockName, Stored>,
 }
 
 impl Reports {
-    pub(super) async fn read(client: &Leasehold) -> Result<Self> {
+    pub(super) async fn read(client: &Leasehold, settings: AlertSettings) -> Result<Self> {
         let salt = format!("{} {}", client.owner().id(), client.clock().wall_micros());
         let first = marker(client, marker_name(client, "since")?, "since".to_owned(), salt);
         let first = match client.with_ledger(WriteMarker(first.clone())).await? {
@@ -60,7 +57,7 @@ impl Reports {
             MarkerOutcome::Already(marker) => *marker,
         };
         let before = |age: Duration| client.clock().wall_micros().saturating_sub(micros(age));
-        let since = before(first.age);
+        let mut alerts = Alerts::new(settings, before(first.age));
         let parts = (0..PARTS).map(async |part| {
             let name = marker_name(client, &format!("{part:x}"))?;
             client.read_ledger(ListMarkers { kind: MarkerKind::Job, name }).await
@@ -72,20 +69,16 @@ impl Reports {
             else {
                 continue;
             };
-            let stored = jobs.entry(LockName::parse(&job)?).or_default();
+            let job = LockName::parse(&job)?;
+            let stored = jobs.entry(job.clone()).or_default();
             stored.keys.push(marker.key);
             if version > stored.version {
                 let at = before(marker.age + Duration::from_millis(sample_age_ms));
                 stored.version = version;
-                stored.reported = Reported { failed, overdue, missed, at, failure_ms };
+                alerts.record(job, Reported { failed, overdue, missed, at, failure_ms });
             }
         }
-        Ok(Self { client: client.clone(), since, salt: first.text, jobs })
-    }
-
-    pub(super) fn of(&self, job: &JobStatus) -> Reported {
-        let never = Reported { at: self.since, ..Reported::default() };
-        self.jobs.get(&job.name).map_or(never, |stored| stored.reported)
+        Ok(Self { client: client.clone(), alerts, salt: first.text, jobs })
     }
 
     /// Returns the id of a job's next notification, which is the same on every server.
@@ -106,22 +99,10 @@ impl Reports {
         let name = marker_name(client, &format!("{:x}", hash % PARTS))?;
         let key = format!("{hash:x}-{version}");
         client.with_ledger(WriteMarker(marker(client, name.clone(), key.clone(), text))).await?;
-        for key in std::mem::replace(stored, Stored { version, reported, keys: vec![key] }).keys {
+        self.alerts.record(job.clone(), reported);
+        for key in std::mem::replace(stored, Stored { version, keys: vec![key] }).keys {
             // A marker that stays is harmless, and the next sender removes it.
             drop(client.with_ledger(DeleteMarker { kind: MarkerKind::Job, name: name.clone(), key }).await);
-        }
-        Ok(())
-    }
-
-    /// Clears the problems of jobs that have left the list, so that those of a job that returns are reported.
-    pub(super) async fn clear_retired(&mut self, listed: &[JobStatus]) -> Result<()> {
-        let listed: BTreeSet<_> = listed.iter().map(|job| &job.name).collect();
-        let open = self.jobs.iter().filter(|(_, stored)| stored.reported.has_problem());
-        let retired: Vec<_> =
-            open.map(|(name, _)| name).filter(|name| !listed.contains(name)).cloned().collect();
-        for name in retired {
-            self.write(&name, Reported { at: self.client.clock().wall_micros(), ..Reported::default() })
-                .await?;
         }
         Ok(())
     }

@@ -1,33 +1,45 @@
 //! Decides which notification a job is due.
 
+use std::fmt;
 use std::time::Duration;
 
-use leasehold::jobs::list::JobStatus;
-use leasehold_query::format::micros;
 use serde::Serialize;
+
+use crate::history::micros;
+use crate::jobs::list::JobStatus;
 
 /// Two readings of one failure's time may differ by this much, because some stores report ages in whole seconds.
 const TIME_TOLERANCE: Duration = Duration::from_secs(2);
 /// A failure that is older than this is not reported if the job has recovered.
 const MAX_FAILURE_AGE: Duration = Duration::from_secs(24 * 3600);
 
+/// What a notification about a job reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Event {
+pub enum Event {
+    /// A firing has ended without a success.
     Failed,
+    /// The job has not succeeded within its limit.
     Overdue,
+    /// A firing has not started, or a run hangs.
     Missed,
+    /// The job's alert has ended.
     Recovered,
 }
 
-leasehold_query::display_json_name!(Event);
+impl fmt::Display for Event {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(formatter)
+    }
+}
 
 /// A notification to send.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Notice {
-    pub(super) event: Event,
-    /// Whether the webhook has had this event before.
-    pub(super) is_reminder: bool,
+pub struct Notice {
+    /// What it reports.
+    pub event: Event,
+    /// Whether the receiver has had this event before.
+    pub is_reminder: bool,
 }
 
 impl Notice {
@@ -41,20 +53,25 @@ impl Notice {
     }
 }
 
-/// What the webhook knows of a job.
+/// What the receiver knows of a job.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Reported {
-    pub(super) failed: bool,
-    pub(super) overdue: bool,
-    pub(super) missed: bool,
+pub struct Reported {
+    /// Whether `failed` is open.
+    pub failed: bool,
+    /// Whether `overdue` is open.
+    pub overdue: bool,
+    /// Whether `missed` is open.
+    pub missed: bool,
     /// The wall-clock time of the sample that it is based on, in microseconds.
-    pub(super) at: u64,
+    pub at: u64,
     /// The duration of that sample's last failed run, which tells it from the next one.
-    pub(super) failure_ms: Option<u64>,
+    pub failure_ms: Option<u64>,
 }
 
 impl Reported {
-    pub(super) fn has_problem(&self) -> bool {
+    /// Returns whether the job has an open alert.
+    #[must_use]
+    pub fn has_problem(&self) -> bool {
         self.failed || self.overdue || self.missed
     }
 
@@ -69,7 +86,7 @@ impl Reported {
     }
 }
 
-/// Returns the next change of what the webhook knows, and the notification to send for it, if any. `repeat` is the time
+/// Returns the next change of what the receiver knows, and the notification to send for it, if any. `repeat` is the time
 /// between reminders.
 pub(super) fn next(
     job: &JobStatus,

@@ -1,0 +1,104 @@
+//! Decides which notifications are due: samples of the list go in, and notifications and new reported states come out.
+//!
+//! It does no I/O, so the simulation runs what `leasehold serve` runs.
+
+mod availability;
+mod rules;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use leasehold_core::LockName;
+
+pub use self::availability::{Availability, Outage, StoreEvent, StoreState};
+pub use self::rules::{Event, Notice, Reported};
+use super::list::JobStatus;
+
+/// The operator's choices.
+#[derive(Debug, Clone, Default)]
+pub struct AlertSettings {
+    /// The time between reminders.
+    pub repeat: Option<Duration>,
+}
+
+/// One complete read of the list of jobs.
+#[derive(Debug, Clone, Copy)]
+pub struct Sample<'a> {
+    /// When it was read, in wall-clock microseconds.
+    pub at: u64,
+    /// The jobs in the list.
+    pub jobs: &'a [JobStatus],
+    /// Those of the [unlisted](Alerts::unlisted) jobs that were retired.
+    pub retired: &'a [LockName],
+    /// What the probes have shown of the store.
+    pub store: StoreState,
+}
+
+/// A change of what has been reported of one job.
+#[derive(Debug, Clone)]
+pub struct Change {
+    /// The job's name, without the namespace.
+    pub job: LockName,
+    /// The notification to send for it, if any.
+    pub notice: Option<Notice>,
+    /// The state to [record](Alerts::record).
+    pub reported: Reported,
+}
+
+/// What has been reported of each job.
+#[derive(Debug, Clone)]
+pub struct Alerts {
+    settings: AlertSettings,
+    /// When notifications were first turned on, in wall-clock microseconds.
+    since: u64,
+    jobs: BTreeMap<LockName, Reported>,
+}
+
+impl Alerts {
+    /// Begins with no reports. A failure from before the wall-clock time `since` is reported only if it still stands.
+    #[must_use]
+    pub fn new(settings: AlertSettings, since: u64) -> Self {
+        Self { settings, since, jobs: BTreeMap::new() }
+    }
+
+    /// Notes what has been reported of a job.
+    pub fn record(&mut self, job: LockName, reported: Reported) {
+        self.jobs.insert(job, reported);
+    }
+
+    /// Returns the jobs with an open alert.
+    pub fn open(&self) -> impl Iterator<Item = &LockName> {
+        self.jobs.iter().filter(|(_, reported)| reported.has_problem()).map(|(job, _)| job)
+    }
+
+    /// Returns the jobs with an open alert that are not among `listed`.
+    #[must_use]
+    pub fn unlisted(&self, listed: &[JobStatus]) -> Vec<LockName> {
+        let listed: BTreeSet<_> = listed.iter().map(|job| &job.name).collect();
+        self.open().filter(|job| !listed.contains(job)).cloned().collect()
+    }
+
+    /// Returns the changes that a sample calls for. Those of one job are in order, and each builds on the one before.
+    #[must_use]
+    pub fn changes(&self, sample: Sample<'_>) -> Vec<Change> {
+        // The problems of a job that has left the list are cleared, so that those of a job that returns are reported.
+        let cleared = Reported { at: sample.at, ..Reported::default() };
+        let unlisted = self.unlisted(sample.jobs).into_iter();
+        let mut changes: Vec<_> =
+            unlisted.map(|job| Change { job, notice: None, reported: cleared }).collect();
+        for job in sample.jobs {
+            let never = Reported { at: self.since, ..Reported::default() };
+            let mut old = self.jobs.get(&job.name).copied().unwrap_or(never);
+            while let Some((notice, reported)) = rules::next(job, old, self.settings.repeat) {
+                if sample.store.may_explain(job)
+                    && notice.is_some_and(|notice| notice.is_for_missing_start(job))
+                {
+                    break;
+                }
+                changes.push(Change { job: job.name.clone(), notice, reported });
+                old = reported;
+            }
+        }
+        changes
+    }
+}
