@@ -9,6 +9,7 @@
 //! | [`placeholder`] | When does it claim the lock for a process, and for how long? |
 //! | [`answer`] | Which firing does `leasehold trigger` mean, does it run, and who pursues it? |
 //! | [`edits`] | Which line carries on after a load, which schedules end, and which jobs retire? |
+//! | [`keeper`] | What does a crontab's keeper do next: when does it store its version, end lines, and stop? |
 //! | [`waits`] | How long does it wait? |
 //! | [`line`] | What does it know of its job? |
 //! | [`firings`] | When does a schedule fire? |
@@ -20,6 +21,7 @@ pub(crate) mod answer;
 pub(crate) mod due;
 pub(crate) mod edits;
 pub(crate) mod firings;
+pub(crate) mod keeper;
 pub(crate) mod line;
 pub(crate) mod machine;
 pub(crate) mod placeholder;

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use leasehold_core::{LockName, Marker, MarkerKind, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -131,8 +132,8 @@ impl<'a> StoredCrontab<'a> {
         self.put(self.name.clone(), &heartbeat.key, &text, lasting).await
     }
 
-    pub(crate) async fn remove_heartbeat(&self, key: &str) -> Result<()> {
-        self.remove(self.name.clone(), key).await
+    pub(crate) async fn remove_markers(&self, keys: &[String]) -> Result<()> {
+        try_join_all(keys.iter().map(|key| self.remove(self.name.clone(), key))).await.map(drop)
     }
 
     /// Stores a load that happened this long `ago`. Its lines come first, so that a reader finds them whole.
@@ -163,10 +164,12 @@ impl<'a> StoredCrontab<'a> {
         Ok(lines)
     }
 
-    pub(crate) async fn remove_load(&self, load: &Load) -> Result<()> {
-        self.remove(self.name.clone(), &load.id).await?;
-        for part in 0..load.parts {
-            self.remove(self.part_name(load, part)?, LINES_KEY).await?;
+    pub(crate) async fn remove_loads(&self, loads: &[Load]) -> Result<()> {
+        for load in loads {
+            self.remove(self.name.clone(), &load.id).await?;
+            for part in 0..load.parts {
+                self.remove(self.part_name(load, part)?, LINES_KEY).await?;
+            }
         }
         Ok(())
     }

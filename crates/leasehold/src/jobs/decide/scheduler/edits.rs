@@ -58,11 +58,14 @@ pub(crate) struct JudgedLoads {
     pub(crate) current: Vec<Load>,
     /// A newer load has the same version.
     pub(crate) repeated: Vec<Load>,
+    /// Whether any scheduler has a removed line that may still start.
+    pub(crate) has_leaving_lines: bool,
 }
 
 /// A version that was loaded after the scheduler's `own` is never replaced: if its hosts die, its jobs must be missed.
 pub(crate) fn judge(versions: Versions, own: &str) -> JudgedLoads {
-    let mut judged = JudgedLoads::default();
+    let has_leaving_lines = versions.heartbeats.iter().any(|heartbeat| heartbeat.has_leaving_lines);
+    let mut judged = JudgedLoads { has_leaving_lines, ..JudgedLoads::default() };
     let mut newer = BTreeSet::new();
     for load in versions.loads {
         let is_running = versions.heartbeats.iter().any(|heartbeat| heartbeat.version == load.version);

@@ -1,0 +1,236 @@
+//! The states of a crontab's keeper, and the transitions between them. A keeper tells the store what the loads of a crontab
+//! have changed, in one round after another.
+//!
+//! Without a name, a scheduler knows only its own reloads, and a round begins at `Ending`. With one, it also compares its lines
+//! with the versions that the crontab's other schedulers have loaded, and so learns what a restart has removed.
+//!
+//! ```text
+//! Idle -> Beating -> RemovingHeartbeats -> ReadingReplaced -> ReadingCurrent -> Ending
+//!                    RemovingHeartbeats -> StoringLoad -> Rereading -> ReadingReplaced      if the store lacks the load
+//! Ending -> Announcing -> RemovingLoads -> FindingLeft -> Idle
+//!                                          FindingLeft -> AnnouncingLast -> SigningOff      once nothing is left to do
+//! ```
+
+pub(crate) mod memory;
+pub(crate) mod step;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use leasehold_core::{BootTime, Error};
+
+use self::memory::Memory;
+use self::step::{Action, Event};
+use super::edits::{self, JudgedLoads};
+use super::waits::HEARTBEAT_INTERVAL;
+use crate::jobs::facts::crontabs::{Heartbeat, Lines, Versions};
+use crate::jobs::facts::retry::may_pass;
+
+/// A keeper without lines gives up after this many failed rounds, because its store may be gone for good.
+const MAX_FAILURES_WITHOUT_LINES: u32 = 30;
+
+/// What a keeper is doing. A state may be dropped at any time, because [`Memory`] has whatever is still to be done.
+#[derive(Debug, Default)]
+pub(crate) enum State {
+    /// No round is under way.
+    #[default]
+    Idle,
+    /// The keeper stores a new heartbeat, and reads the versions. `earlier` has the keys of its other heartbeats.
+    Beating { earlier: Vec<String> },
+    /// The keeper removes those heartbeats.
+    RemovingHeartbeats(Versions),
+    /// The store has lost the load, so the keeper has its own schedulers register their lines again.
+    RestoringLines,
+    /// The keeper stores its load.
+    StoringLoad { began: BootTime },
+    /// The keeper reads the versions again, now with its own load.
+    Rereading,
+    /// The keeper reads the lines of the loads that are gone.
+    ReadingReplaced(JudgedLoads),
+    /// The keeper reads the lines that still count, to compare the `former` ones with them.
+    ReadingCurrent { loads: JudgedLoads, former: Lines },
+    /// The keeper ends schedules, and retires jobs.
+    Ending(JudgedLoads),
+    /// The keeper asks any scheduler that still has one of those schedules to store it again.
+    Announcing(JudgedLoads),
+    /// The keeper removes the loads that the store no longer needs.
+    RemovingLoads,
+    /// The keeper finds out which removed lines have made their last start.
+    FindingLeft,
+    /// The keeper logs that the store has refused a request.
+    Warning,
+    /// The keeper is stopping, and sends the notices that a cancelled or failed round has left unsent.
+    AnnouncingLast,
+    /// The keeper tells the other schedulers that it no longer runs.
+    SigningOff,
+}
+
+type Transition = (State, Action);
+
+/// Takes what has happened, and returns the next state and what the loop must do in it.
+pub(crate) fn step(state: State, event: Event, now: BootTime, memory: &mut Memory) -> Transition {
+    match (state, event) {
+        (State::Idle, Event::Start) => {
+            memory.failures = 0;
+            memory.has_logged_refusal = false;
+            begin_round(memory)
+        }
+        (State::Idle, Event::Done) => begin_round(memory),
+        (State::Idle, Event::Stop) => stop(memory),
+
+        (State::Beating { earlier }, Event::Versions(versions)) => {
+            after_beat(&earlier, versions, now, memory)
+        }
+        (State::RemovingHeartbeats(versions), Event::Done) => {
+            memory.heartbeats.forget_earlier();
+            store_load_or_judge(versions, now, memory)
+        }
+        (State::RestoringLines, Event::Done) => store_load(now, memory),
+        (State::StoringLoad { began }, Event::Done) => {
+            memory.load.stored_at.get_or_insert(began);
+            memory.load.id = memory.new_key();
+            (State::Rereading, Action::ReadVersions)
+        }
+        (State::Rereading, Event::Versions(versions)) => judge(versions, now, memory),
+
+        (State::ReadingReplaced(loads), Event::Lines(mut former)) => {
+            former.extend(memory.removals.to_end.iter().cloned());
+            if former.is_empty() {
+                return announce(loads, memory);
+            }
+            let read = Action::ReadLines(loads.current.clone());
+            (State::ReadingCurrent { loads, former }, read)
+        }
+        (State::ReadingCurrent { loads, former }, Event::Lines(mut current)) => {
+            current.extend(memory.load.lines.iter().cloned());
+            end_lines(loads, &former, &current, memory)
+        }
+        (State::Ending(loads), Event::Done) => announce(loads, memory),
+        (State::Announcing(loads), Event::Done) => {
+            memory.removals.unannounced.clear();
+            (State::RemovingLoads, Action::RemoveLoads(memory.removals.finish_loads(loads)))
+        }
+        (State::RemovingLoads, Event::Done) => (State::FindingLeft, Action::FindLeft),
+        (State::FindingLeft, Event::Left { left, leaving }) => {
+            memory.removals.to_end = left;
+            memory.removals.leaving = leaving;
+            end_round(memory)
+        }
+        (State::Warning, Event::Done) => end_round(memory),
+
+        (State::AnnouncingLast, Event::Done) => {
+            memory.removals.unannounced.clear();
+            sign_off(memory)
+        }
+        (State::AnnouncingLast, Event::Failed(_)) => sign_off(memory),
+        (State::SigningOff, Event::Done | Event::Failed(_)) => (State::Idle, Action::End),
+
+        (_, Event::Failed(error)) => after_failure(error, memory),
+        (state, event) => {
+            debug_assert!(false, "{event:?} answers no action of {state:?}");
+            end_round(memory)
+        }
+    }
+}
+
+fn begin_round(memory: &mut Memory) -> Transition {
+    if !memory.compares_versions() {
+        let former = memory.removals.to_end.clone();
+        let own = memory.load.lines.clone();
+        return end_lines(JudgedLoads::default(), &former, &own, memory);
+    }
+    let heartbeat = Heartbeat {
+        key: memory.new_key(),
+        version: memory.load.version.clone(),
+        has_leaving_lines: memory.removals.leaving.iter().any(|line| line.is_generated),
+        ..Heartbeat::default()
+    };
+    let earlier = memory.heartbeats.keys.clone();
+    memory.heartbeats.add(heartbeat.key.clone());
+    (State::Beating { earlier }, Action::Beat(heartbeat))
+}
+
+fn after_beat(earlier: &[String], mut versions: Versions, now: BootTime, memory: &mut Memory) -> Transition {
+    let own = versions.heartbeats.extract_if(.., |heartbeat| earlier.contains(&heartbeat.key));
+    let keys: Vec<_> = own.map(|heartbeat| heartbeat.key).collect();
+    if keys.is_empty() && !earlier.is_empty() {
+        memory.heartbeats.lapsed_at = Some(now);
+    }
+    (State::RemovingHeartbeats(versions), Action::RemoveMarkers(keys))
+}
+
+fn store_load_or_judge(versions: Versions, now: BootTime, memory: &mut Memory) -> Transition {
+    let place = versions.loads.iter().position(|load| load.version == memory.load.version);
+    match (memory.load.stored_at, place) {
+        (Some(_), Some(_)) => judge(versions, now, memory),
+        // The others may have taken this scheduler for dead, and ended its lines.
+        (Some(_), None) => {
+            let jobs = memory.load.lines.iter().map(|line| line.job.clone()).collect();
+            (State::RestoringLines, Action::Announce(jobs))
+        }
+        (None, Some(0)) => {
+            memory.load.stored_at = Some(now);
+            judge(versions, now, memory)
+        }
+        // A new load must be the newest, or a rollback would replace nothing.
+        (None, _) => store_load(now, memory),
+    }
+}
+
+fn store_load(now: BootTime, memory: &Memory) -> Transition {
+    let load = &memory.load;
+    let ago = load.stored_at.map_or(Duration::ZERO, |at| now.since(at));
+    (
+        State::StoringLoad { began: now },
+        Action::StoreLoad { id: load.id.clone(), lines: load.lines.clone(), ago },
+    )
+}
+
+fn judge(versions: Versions, now: BootTime, memory: &mut Memory) -> Transition {
+    if memory.heartbeats.has_lapsed_lately(now) {
+        return end_round(memory);
+    }
+    let loads = edits::judge(versions, &memory.load.version);
+    let read = Action::ReadLines(loads.replaced.clone());
+    (State::ReadingReplaced(loads), read)
+}
+
+/// Ends the `former` lines that are not `current`.
+fn end_lines(loads: JudgedLoads, former: &Lines, current: &Lines, memory: &mut Memory) -> Transition {
+    let departures = edits::departures(former, current, memory.compares_versions());
+    memory.removals.unannounced.extend(departures.keys().cloned());
+    (State::Ending(loads), Action::EndLines(departures))
+}
+
+fn announce(loads: JudgedLoads, memory: &Memory) -> Transition {
+    (State::Announcing(loads), Action::Announce(memory.removals.unannounced.clone()))
+}
+
+fn after_failure(error: Error, memory: &mut Memory) -> Transition {
+    memory.failures += 1;
+    // The schedulers report an outage.
+    if may_pass(&error) || memory.has_logged_refusal {
+        return end_round(memory);
+    }
+    memory.has_logged_refusal = true;
+    (State::Warning, Action::LogRefusal(error))
+}
+
+fn end_round(memory: &Memory) -> Transition {
+    let has_work = memory.removals.has_work();
+    let is_finished = if memory.load.lines.is_empty() {
+        !has_work || memory.failures >= MAX_FAILURES_WITHOUT_LINES
+    } else {
+        !has_work && !memory.is_named
+    };
+    if is_finished { stop(memory) } else { (State::Idle, Action::Sleep(HEARTBEAT_INTERVAL)) }
+}
+
+fn stop(memory: &Memory) -> Transition {
+    (State::AnnouncingLast, Action::Announce(memory.removals.unannounced.clone()))
+}
+
+fn sign_off(memory: &mut Memory) -> Transition {
+    (State::SigningOff, Action::RemoveMarkers(std::mem::take(&mut memory.heartbeats.keys)))
+}
