@@ -3,6 +3,7 @@
 //! A child has its own client, link and tasks. It dies with its host, and may also be killed alone.
 
 mod child;
+pub(super) mod daemon;
 mod guard;
 
 use std::cell::{Cell, RefCell};

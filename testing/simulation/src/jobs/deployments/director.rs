@@ -11,11 +11,12 @@ use leasehold::jobs::list::{Index, JobStatus};
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
-use super::daemon::Handle;
+use super::daemon::Process;
 use super::journal::{Health, Journal, Listing};
 use super::plan::{Method, Pause, Plan, Rollout, SECOND, Stop};
 use super::stage::Stage;
 use crate::jobs::calendar::MINUTE;
+use crate::jobs::cron::daemon::Handle;
 use crate::jobs::fleet::{World, duration};
 use crate::jobs::link::Link;
 use crate::jobs::pause;
@@ -57,7 +58,7 @@ pub(super) fn play(plan: &Rc<Plan>) -> Result<Journal, Box<dyn Error>> {
 struct Fleet {
     stage: Rc<Stage>,
     /// The latest scheduler of each host.
-    schedulers: Vec<Handle>,
+    schedulers: Vec<Handle<Process>>,
     /// The number of schedulers so far.
     started: usize,
 }
@@ -76,9 +77,11 @@ impl Fleet {
         sleep(duration(AFTERMATH)).await;
     }
 
-    fn start(&mut self, version: usize) -> Handle {
+    fn start(&mut self, version: usize) -> Handle<Process> {
+        let id = self.started;
         self.started += 1;
-        Handle::start(self.stage.clone(), self.started - 1, version)
+        let link = Link::new(self.stage.world.clone(), id, None);
+        Handle::start(Process { stage: self.stage.clone(), id }, link, version)
     }
 
     async fn roll_out(&mut self, Rollout { at: _, version, hosts, method, gap, stop }: Rollout) {
@@ -114,7 +117,7 @@ impl Fleet {
             sleep(duration(SECOND)).await;
             let process = stage.journal.borrow().runs.get(restarts).map(|run| run.process);
             if restarts < stage.plan.self_restarts
-                && let Some(host) = self.schedulers.iter().position(|it| Some(it.process) == process)
+                && let Some(host) = self.schedulers.iter().position(|it| Some(it.setup.id) == process)
             {
                 self.schedulers[host].stop(Stop::Drain(0)).await;
                 self.schedulers[host] = self.start(0);

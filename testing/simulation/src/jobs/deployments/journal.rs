@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::jobs::calendar::timestamp;
+pub(super) use crate::jobs::cron::daemon::LoadEnd;
 
 /// The record of a scenario. Each list is in the order of time.
 #[derive(Debug, Default)]
@@ -27,13 +28,6 @@ pub(super) struct Load {
     pub(super) to: i64,
     /// `None` if it has lasted to the end of the scenario.
     pub(super) end: Option<LoadEnd>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum LoadEnd {
-    Reloaded,
-    Stopped,
-    Killed,
 }
 
 /// One start of a line's work.

@@ -9,6 +9,7 @@ use fastrand::Rng;
 
 use super::crontab::{Form, Line, Schedule};
 use crate::jobs::calendar::{DAY, HOUR, MINUTE, timestamp};
+pub(super) use crate::jobs::cron::daemon::Stop;
 use crate::jobs::plan::{EARLIEST_START, pick};
 
 pub(super) const SECOND: i64 = 1000;
@@ -66,14 +67,6 @@ pub(super) enum Method {
     Recreate {
         downtime: i64,
     },
-}
-
-/// How a scheduler is ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stop {
-    /// It stops the runs that have not ended after this time.
-    Drain(i64),
-    Kill,
 }
 
 #[derive(Debug, Clone)]
