@@ -6,6 +6,7 @@ mod bookkeeping;
 pub(crate) mod capture;
 pub(crate) mod control;
 pub(crate) mod cron_line;
+pub(crate) mod failure_note;
 pub(crate) mod nested;
 mod overdue;
 pub(crate) mod plan;

@@ -4,10 +4,12 @@ pub(crate) mod check;
 mod children;
 mod clashes;
 mod comment;
+mod commented_out;
 mod daemon;
 mod fields;
 mod line;
 mod names;
+mod new_jobs;
 mod plain;
 mod reload;
 mod scheduled;
@@ -23,7 +25,7 @@ use std::time::Duration;
 use clap::{Args, value_parser};
 use leasehold::config::parse_duration;
 
-use self::table::Source;
+use self::table::{Crontab, Source};
 use crate::context::global::Global;
 use crate::output::error::Failure;
 use crate::output::exit;
@@ -94,11 +96,14 @@ pub(crate) async fn cron(
         parser,
     };
     if check {
-        let entries = source.load(&source.read()?, printer)?;
-        if entries.is_empty() {
+        let Crontab { entries, commented_out } = source.load(&source.read()?, printer)?;
+        if !entries.is_empty() {
+            check::print_table(&entries, printer);
+        } else if commented_out.is_empty() {
             return Err(source.no_job().into());
+        } else {
+            printer.warn(source.no_job());
         }
-        check::print_table(&entries, printer);
     } else {
         tokio::task::LocalSet::new()
             .run_until(daemon::run(&source, max_running, drain.unwrap_or_default(), printer))

@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use leasehold::Leasehold;
 use leasehold::config::{Config, exact};
 
@@ -21,7 +22,7 @@ use crate::runner::capture::options::SchedulerOutput;
 use crate::runner::plan::{self, Plan};
 use crate::runner::report::Skipped;
 use crate::runner::run::{NOT_RUN, Run, catch_signals, outer_lease, start_guard};
-use crate::runner::{capture, store_timeout};
+use crate::runner::{capture, failure_note, store_timeout};
 use crate::sys::signals::Signals;
 
 /// The pause between a standby's tries to open a store that is down, as a fraction of the TTL.
@@ -59,6 +60,9 @@ async fn run_attempts(
     let config = settings::config(global)?;
     Log::global().set_lock(&args.name, &config)?;
     args.options.firing = plan::options::firing_from_environment()?;
+    if args.options.firing.is_some() {
+        failure_note::connect();
+    }
     args.options.scheduler_output = SchedulerOutput::from_environment();
     let mut plan = Plan::new(args, global, &config)?;
     let observer = Arc::new(ClientObserver::new(printer));
@@ -101,6 +105,7 @@ async fn run_attempts(
         last.run.bookkeeper.report(report, &plan.store.to_string(), &last.result);
     }
     if let Some(client) = client {
+        last.outwait_outage(signals).await;
         last.record(&client).await;
         last.run.close(client).await;
     }
@@ -161,14 +166,47 @@ impl<'a> Finished<'a> {
         }
     }
 
+    /// Lets a scheduler's run that has lost its lease stay until it can record that. Nobody is waiting for its exit code,
+    /// and its scheduler can do nothing without the store.
+    async fn outwait_outage(&self, signals: &mut Signals) {
+        if !self.run.bookkeeper.has_scheduler() || signals.termination_signal().is_some() {
+            return;
+        }
+        let Some(record) = self.run.bookkeeper.take_lost_record() else { return };
+        tokio::select! {
+            () = record => {}
+            _ = signals.next_termination() => {}
+        }
+    }
+
+    /// Records this run, and executes the `next`. The record of a lost lease waits for the store while that stands by.
+    async fn record_and_execute(
+        &mut self,
+        next: &Run<'_>,
+        client: &Leasehold,
+        signals: &mut Signals,
+    ) -> Result<u8, Failure> {
+        self.is_recorded = true;
+        let lost_record = self.run.bookkeeper.take_lost_record();
+        self.run.record_outcome(client, &self.result).await;
+        let record = async {
+            OptionFuture::from(lost_record).await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            never = record => never,
+            result = next.execute(client, signals) => result,
+        }
+    }
+
     /// Stands by for further attempts while any are left. Returns the run that decides the exit code: the last that ran
     /// the command, or one that then saw another host succeed.
     async fn retry(mut self, client: &Leasehold, signals: &mut Signals, printer: Printer) -> Self {
         while signals.termination_signal().is_none()
             && let Some(run) = self.run.next()
         {
-            self.record(client).await;
-            let result = run.execute(client, signals).await.map_err(|mut failure| {
+            let result = self.record_and_execute(&run, client, signals).await.map_err(|mut failure| {
                 for (_, text) in failure.rows.iter_mut().filter(|(_, text)| text == NOT_RUN) {
                     text.push_str(" again");
                 }

@@ -4,6 +4,7 @@
 
 pub(crate) mod attempts;
 mod bookmark;
+pub(crate) mod commands;
 pub(crate) mod crontabs;
 pub(crate) mod days;
 pub(crate) mod definition;

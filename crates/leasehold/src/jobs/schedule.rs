@@ -6,6 +6,7 @@
 //!
 //! This module does the I/O. The rules are in `decide/scheduler`.
 
+mod conflicts;
 mod firing;
 mod firing_loop;
 mod inbox;
@@ -23,12 +24,14 @@ mod siblings;
 mod table;
 mod watcher;
 
+pub use self::conflicts::{ConflictChange, ConflictWatcher, name_conflicts};
 pub use self::firing::Firing;
 pub use self::keeper::Keeper;
 pub use self::launcher::Launcher;
 pub use self::progress::Progress;
 pub use self::scheduler::Scheduler;
 pub use self::table::{CrontabFile, Occasion, Table, TableLine};
+pub use crate::jobs::decide::conflicts::NameConflict;
 pub use crate::jobs::decide::scheduler::firings::Firings;
 pub use crate::jobs::decide::scheduler::line::{CrontabLine, ScheduledJob};
 pub use crate::jobs::decide::scheduler::placeholder::TryClaim;

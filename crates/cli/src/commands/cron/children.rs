@@ -19,6 +19,7 @@ use super::table::Entry;
 use crate::output::exit;
 use crate::output::printer::Printer;
 use crate::process::guard::orphans;
+use crate::runner::failure_note::FailureNote;
 use crate::runner::plan::options::FIRING_VARIABLE;
 use crate::runner::systemd;
 use crate::sys::{ffi, os};
@@ -30,8 +31,9 @@ pub(super) type Turn = OwnedSemaphorePermit;
 
 struct Running {
     child: Child,
-    /// Names the job and its firing.
+    /// Names the job, its line and its firing.
     title: String,
+    note: FailureNote,
     _turn: Turn,
     exit_code: oneshot::Sender<u8>,
 }
@@ -113,12 +115,14 @@ impl Children {
             process.env_remove(name);
         }
         // In a group of its own, it gets a Ctrl-C once, from the scheduler.
-        let child = process.process_group(0).spawn()?;
+        let (child, note) = FailureNote::spawn(process.process_group(0))?;
         let pid = ffi::pid_of(&child).ok_or(io::ErrorKind::NotFound)?;
-        let title = format!("{}: the run for {}", entry.job.name, entry.job.firings.describe(firing.at()));
+        let origin = entry.job.line.as_ref().map_or("", |line| &line.origin);
+        let title =
+            format!("{} ({origin}): the run for {}", entry.job.name, entry.job.firings.describe(firing.at()));
         let (sender, exited) = oneshot::channel();
         let id = child.id();
-        self.running.borrow_mut().insert(pid, Running { child, title, _turn: turn, exit_code: sender });
+        self.running.borrow_mut().insert(pid, Running { child, title, note, _turn: turn, exit_code: sender });
         Ok((id, exited))
     }
 
@@ -126,10 +130,12 @@ impl Children {
     pub(super) fn reap(&self) {
         let mut running = self.running.borrow_mut();
         let exited = running.extract_if(|_, run| !matches!(run.child.try_wait(), Ok(None)));
-        for (_, Running { mut child, title, exit_code, .. }) in exited {
+        for (_, Running { mut child, title, note, exit_code, .. }) in exited {
             let code = child.wait().map_or(exit::BUG, exit::from_status);
-            if code != exit::OK {
-                self.printer.warn(format_args!("{title} ended with exit code {code}"));
+            match note.read() {
+                Some(note) => self.printer.warn(format_args!("{title} ended with exit code {code}: {note}")),
+                None if code == exit::OK => {}
+                None => self.printer.warn(format_args!("{title} ended with exit code {code}")),
             }
             // Its line may not wait for it, or may have been reloaded.
             let _ = exit_code.send(code);

@@ -25,7 +25,7 @@ impl Clashes {
     /// Adds the line that follows the `earlier` ones, unless it clashes with one of them.
     pub(super) fn add(&mut self, entry: &Entry, earlier: &[Entry]) -> Result<(), Problem> {
         let Some(once) = &entry.job.settings.once else { return Ok(()) };
-        let job = format!("{} {}", entry.location(), entry.job.name);
+        let job = format!("{} {}", entry.target.location(), entry.job.name);
         let slot = once.slot(self.now);
         let start = slot.start_micros();
         let end = start.and_then(|start| Firings::of_period(&once.spec, &once.zone)?.after(start));

@@ -26,7 +26,11 @@ pub(super) struct Arguments {
 impl<'a> Comment<'a> {
     /// Returns `None` unless the line is such a comment, or an attempt at one.
     pub(super) fn find(line: &'a str) -> Option<Self> {
-        let text = line.strip_prefix('#')?.trim_start();
+        Self::find_in(line.strip_prefix('#')?.trim_start())
+    }
+
+    /// Like [`find`](Self::find), for the text after the `#`.
+    pub(super) fn find_in(text: &'a str) -> Option<Self> {
         let (word, rest) = text.split_at(text.find(|c: char| !c.is_ascii_alphabetic())?);
         if word.len() > PROGRAM.len() + MAX_TYPOS
             || strsim::levenshtein(&word.to_ascii_lowercase(), PROGRAM) > MAX_TYPOS

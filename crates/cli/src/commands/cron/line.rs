@@ -168,6 +168,11 @@ pub(super) fn shell_of(variables: &Variables) -> String {
     variables.get("SHELL").filter(|shell| !shell.is_empty()).unwrap_or_else(|| DEFAULT_SHELL.to_owned())
 }
 
+/// Returns whether a program is a shell that takes a script with `-c`, and only checks its syntax with `-n`.
+pub(super) fn is_posix_shell(program: &str) -> bool {
+    program.rsplit('/').next().is_some_and(|name| ["ash", "bash", "dash", "ksh", "sh", "zsh"].contains(&name))
+}
+
 fn shell(variables: &Variables) -> Command {
     let mut shell = Command::new(shell_of(variables));
     shell.envs(variables.all()).arg("-c");

@@ -13,8 +13,6 @@ use crate::context::crontab::{self, Problem, problem};
 /// Words that a shell understands without a file of that name.
 const BUILT_IN: &str = ": ! . [ [[ { alias builtin case cd command declare echo eval exec exit export false for function if \
     kill let printf pushd pwd read readonly set shopt source test time trap true type ulimit umask unset until wait while";
-/// Shells that only check the syntax if they have `-n`.
-const POSIX_SHELLS: [&str; 6] = ["ash", "bash", "dash", "ksh", "sh", "zsh"];
 /// Users that a crontab may name although this host lacks them.
 const COMMON_USERS: [&str; 3] = ["nobody", "root", "www-data"];
 
@@ -124,7 +122,7 @@ pub(super) fn check(parts: &Parts<'_>, variables: &Variables) -> Result<Vec<Prob
 
 /// Asks a shell about a command, without running it. It knows more syntax than [`Script`], such as `$'..'`.
 fn is_accepted_by(shell: &str, text: &str) -> bool {
-    if shell.rsplit('/').next().is_some_and(|name| !POSIX_SHELLS.contains(&name)) {
+    if !line::is_posix_shell(shell) {
         return true;
     }
     let output = Command::new(shell).args(["-n", "-c", text]).stdin(Stdio::null()).output();

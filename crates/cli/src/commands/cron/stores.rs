@@ -1,14 +1,13 @@
 //! The scheduler's own connections: one for each store and namespace of its table.
 
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{LocalBoxFuture, Shared, ready};
 use leasehold::Leasehold;
+use leasehold::config::{Config, StoreChoice};
 
-use super::table::Entry;
 use crate::context::connect;
 use crate::context::observer::ClientObserver;
 use crate::output::error::Failure;
@@ -19,49 +18,69 @@ const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 /// A client, once its store has been reached.
 pub(super) type Connection = Shared<LocalBoxFuture<'static, Leasehold>>;
 
-/// Each connection, with the first line that uses it.
-#[derive(Default)]
-pub(super) struct Stores(Vec<(Rc<Entry>, Connection)>);
+/// The store and the namespace of a line.
+#[derive(Debug, Clone)]
+pub(super) struct Target {
+    pub(super) config: Arc<Config>,
+    pub(super) store: StoreChoice,
+}
 
-impl Stores {
-    /// Returns the connection of a line.
-    pub(super) fn find(&self, entry: &Entry) -> Option<Connection> {
-        let is_same = |other: &Entry| {
-            other.store.url == entry.store.url
-                && other.store.timeout.value == entry.store.timeout.value
-                && other.config.namespace().value == entry.config.namespace().value
-        };
-        self.0.iter().find(|(other, _)| is_same(other)).map(|(_, connection)| connection.clone())
+impl Target {
+    /// Returns its store, without secrets, and its namespace.
+    pub(super) fn location(&self) -> String {
+        format!("{} {}", self.store, self.config.namespace().value)
     }
 
-    /// Returns the connections of another table, and reuses these. Fails if a store refuses the login or the URL. One that
-    /// is down is opened in the background.
-    pub(super) async fn for_table(&self, entries: &[Rc<Entry>], printer: Printer) -> Result<Self, Failure> {
-        let mut stores = Self::default();
-        for entry in entries {
-            if stores.find(entry).is_none() {
-                let connection = match self.find(entry) {
-                    Some(connection) => connection,
-                    None => connect(entry.clone(), printer).await?,
-                };
-                stores.0.push((entry.clone(), connection));
-            }
-        }
-        Ok(stores)
+    fn has_connection_of(&self, other: &Self) -> bool {
+        self.store.url == other.store.url
+            && self.store.timeout.value == other.store.timeout.value
+            && self.config.namespace().value == other.config.namespace().value
     }
 }
 
-async fn connect(entry: Rc<Entry>, printer: Printer) -> Result<Connection, Failure> {
-    match open(&entry, printer).await {
+/// Each connection, with the target of the first line that uses it.
+#[derive(Default)]
+pub(super) struct Stores(Vec<(Target, Connection)>);
+
+impl Stores {
+    /// Returns the connection of a line.
+    pub(super) fn find(&self, target: &Target) -> Option<Connection> {
+        self.0
+            .iter()
+            .find(|(other, _)| other.has_connection_of(target))
+            .map(|(_, connection)| connection.clone())
+    }
+
+    /// Adds the connection of a line, and takes it from the `former` ones if they have it. Fails if the store refuses the
+    /// login or the URL. One that is down is opened in the background.
+    pub(super) async fn add(
+        &mut self,
+        target: &Target,
+        former: &Self,
+        printer: Printer,
+    ) -> Result<(), Failure> {
+        if self.find(target).is_none() {
+            let connection = match former.find(target) {
+                Some(connection) => connection,
+                None => connect(target.clone(), printer).await?,
+            };
+            self.0.push((target.clone(), connection));
+        }
+        Ok(())
+    }
+}
+
+async fn connect(target: Target, printer: Printer) -> Result<Connection, Failure> {
+    match open(&target, printer).await {
         Ok(client) => Ok(ready(client).boxed_local().shared()),
         Err(error) if error.is_worth_waiting_out() => {
-            Ok(reopen(entry, error, printer).boxed_local().shared())
+            Ok(reopen(target, error, printer).boxed_local().shared())
         }
         Err(error) => Err(connect::failure(&error, "the file's jobs were not scheduled", false)),
     }
 }
 
-async fn reopen(entry: Rc<Entry>, mut error: leasehold::Error, printer: Printer) -> Leasehold {
+async fn reopen(target: Target, mut error: leasehold::Error, printer: Printer) -> Leasehold {
     let mut reported = None;
     loop {
         if reported.replace(error.code()) != Some(error.code()) {
@@ -69,9 +88,9 @@ async fn reopen(entry: Rc<Entry>, mut error: leasehold::Error, printer: Printer)
         }
         tokio::time::sleep(REOPEN_INTERVAL).await;
         // The warnings about its settings have been printed.
-        match open(&entry, Printer { level: -1, ..printer }).await {
+        match open(&target, Printer { level: -1, ..printer }).await {
             Ok(client) => {
-                printer.notice("", format_args!("reached the store {}", entry.store));
+                printer.notice("", format_args!("reached the store {}", target.store));
                 return client;
             }
             Err(next) => error = next,
@@ -80,9 +99,9 @@ async fn reopen(entry: Rc<Entry>, mut error: leasehold::Error, printer: Printer)
 }
 
 /// Opens the store, and makes a request, because some stores log in only then.
-async fn open(entry: &Entry, printer: Printer) -> leasehold::Result<Leasehold> {
+async fn open(target: &Target, printer: Printer) -> leasehold::Result<Leasehold> {
     let observer = Arc::new(ClientObserver::new(printer));
-    let client = connect::open(&entry.config, &entry.store, None, &observer, printer).await?;
+    let client = connect::open(&target.config, &target.store, None, &observer, printer).await?;
     leasehold::jobs::pauses::read(&client).await?;
     Ok(client)
 }

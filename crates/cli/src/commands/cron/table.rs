@@ -5,18 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::config::{Config, LockSettings, StoreChoice, StoreDown, exact};
 use leasehold::jobs::schedule::{CrontabLine, Firings, ScheduledJob};
-use leasehold::{Code, Scheme, Zone};
+use leasehold::{Code, LockName, Scheme, Zone};
 
 use super::clashes::Clashes;
 use super::comment::{Arguments, Comment};
+use super::commented_out::{self, CommentedLine};
 use super::line::{self, LineCommand, Parts};
 use super::names::Names;
+use super::stores::Target;
 use super::variables::Variables;
 use super::{Parser, fields, plain, warnings};
 use crate::context::crontab::{self, PROGRAM, Problem, problem};
@@ -52,14 +53,34 @@ pub(super) struct Source {
     pub(super) parser: Parser,
 }
 
+/// What a file has.
+#[derive(Debug)]
+pub(super) struct Crontab {
+    pub(super) entries: Vec<Entry>,
+    /// The named jobs that have only commented-out lines.
+    pub(super) commented_out: Vec<CommentedJob>,
+}
+
+/// A named line that is commented out.
+#[derive(Debug)]
+pub(super) struct CommentedJob {
+    pub(super) name: LockName,
+    pub(super) target: Target,
+    /// Whether the line itself says where its job is. A scheduler connects to no store that only a remark names.
+    pub(super) has_own_target: bool,
+}
+
 /// A line that runs a job.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) line: usize,
     pub(super) job: ScheduledJob,
     pub(super) command: LineCommand,
-    pub(super) config: Rc<Config>,
-    pub(super) store: StoreChoice,
+    /// The program and the arguments that its `run` starts.
+    pub(super) argv: Vec<String>,
+    pub(super) target: Target,
+    /// Whether its name is generated from its command.
+    pub(super) is_unnamed: bool,
     /// Whether it has `--store-down run`.
     pub(super) runs_without_store: bool,
     /// Whether the scheduler may claim the lock for its `run`.
@@ -81,6 +102,7 @@ struct Reader<'a> {
     variables: Variables,
     config: Option<LoadedConfig>,
     entries: Vec<Entry>,
+    commented_out: Vec<CommentedJob>,
     clashes: Clashes,
     has_plain_line: bool,
     /// The number of each comment that lacks its line, and its problem.
@@ -90,7 +112,7 @@ struct Reader<'a> {
 
 /// The last configuration, and what it has depended on.
 struct LoadedConfig {
-    config: Rc<Config>,
+    config: Arc<Config>,
     flags: String,
     variables: Vec<(String, Option<String>)>,
 }
@@ -123,7 +145,7 @@ impl Source {
     }
 
     /// Resolves the file's content, and prints its warnings. Fails unless every line is valid.
-    pub(super) fn load(&self, text: &str, printer: Printer) -> Result<Vec<Entry>, Failure> {
+    pub(super) fn load(&self, text: &str, printer: Printer) -> Result<Crontab, Failure> {
         let file = self.file.display();
         let mut reader = Reader::new(self, Names::new(self.name.clone(), self.unnamed_lines(text)));
         let mut failures = reader.take_all(text).into_iter();
@@ -139,7 +161,10 @@ impl Source {
             printer.warn(format_args!("{file} line {number}: {text}"));
         }
         reader.link_siblings();
-        Ok(reader.entries)
+        let Reader { entries, mut commented_out, .. } = reader;
+        let live: BTreeSet<_> = entries.iter().map(|entry| &entry.job.name).collect();
+        commented_out.retain(|job| !live.contains(&job.name));
+        Ok(Crontab { entries, commented_out })
     }
 
     /// Returns the jobs that no comment names. It leaves the errors to the [`Reader`].
@@ -212,6 +237,7 @@ impl<'a> Reader<'a> {
             variables,
             config: None,
             entries: Vec::new(),
+            commented_out: Vec::new(),
             clashes: Clashes::new(),
             has_plain_line: false,
             stray_comments: Vec::new(),
@@ -223,7 +249,11 @@ impl<'a> Reader<'a> {
     fn take_all(&mut self, text: &str) -> Vec<LineFailure> {
         let mut failures = Vec::new();
         let mut above = None;
+        let commented_out = commented_out::find(text, self.source.user.as_deref());
         for (number, line) in crontab::all_lines(text) {
+            if let Some(commented) = commented_out.get(&number) {
+                self.take_commented_out(commented);
+            }
             let taken = match crontab::variable(line) {
                 _ if crontab::is_remark(line) => Ok(()),
                 Some((name, value)) => self.take_variable(number, name, value).map_err(at(number)),
@@ -236,6 +266,8 @@ impl<'a> Reader<'a> {
             }
         }
         self.note_unused(above);
+        let used: BTreeSet<_> = commented_out.values().filter_map(CommentedLine::comment_line).collect();
+        self.stray_comments.retain(|(number, _)| !used.contains(number));
         for (number, problem) in std::mem::take(&mut self.stray_comments) {
             // In a file without plain lines, such a comment has always been a remark.
             if self.has_plain_line {
@@ -246,6 +278,26 @@ impl<'a> Reader<'a> {
         }
         failures.sort_by_key(|(number, _)| *number);
         failures
+    }
+
+    fn take_commented_out(&mut self, line: &CommentedLine<'_>) {
+        if let Some((number, problem)) = line.successor_warning() {
+            self.warn(number, [problem]);
+        }
+        let job = self.resolve_commented_out(line);
+        self.commented_out.extend(job);
+    }
+
+    /// Returns `None` if the line has no name, or would not be valid. A remark is never an error.
+    fn resolve_commented_out(&mut self, line: &CommentedLine<'_>) -> Option<CommentedJob> {
+        let words = line.run_words(self.source.parser)?;
+        let argv: Vec<_> = std::iter::once(PROGRAM.into()).chain(words.into_iter().map(Into::into)).collect();
+        let (global, args) = (self.source.parser)(&argv).ok()??;
+        let name = settings::name(&args.name, global.raw_name).ok()?;
+        let config = self.config(&global, &self.variables.clone()).ok()?;
+        let store = config.store(Some(name.as_str())).ok()?;
+        let has_own_target = global.store.is_some() || global.namespace.is_some() || global.config.is_some();
+        Some(CommentedJob { name, target: Target { config, store }, has_own_target })
     }
 
     fn note_unused(&mut self, comment: Option<(usize, Comment<'_>)>) {
@@ -304,6 +356,7 @@ impl<'a> Reader<'a> {
         }
         let line = self.source.describe(number, is_plain, is_unnamed);
         let entry = self.resolve(number, line, (firings, zone), command).map_err(at(flags_line))?;
+        let entry = Entry { is_unnamed, ..entry };
         self.warn(number, warnings::of(&entry));
         self.clashes.add(&entry, &self.entries).map_err(at(number))?;
         self.entries.push(entry);
@@ -336,7 +389,12 @@ impl<'a> Reader<'a> {
             (firings, has_own_period.then_some(zone)),
             &command.variables,
         )?;
+        let has_shell_flag = args.shell.is_some();
         let plan = Plan::new(args, &global, &config)?;
+        let mut argv: Vec<_> = plan.command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+        if has_shell_flag {
+            argv[0] = line::shell_of(&command.variables);
+        }
         let overlaps = plan.overlap.is_some();
         if overlaps && !has_semaphores(&plan.store) {
             let message = format!("--overlap needs semaphores, which the store {} does not have", plan.store);
@@ -360,7 +418,17 @@ impl<'a> Reader<'a> {
             overrun_advice: if overlaps { "" } else { OVERRUN_ADVICE },
         };
         let runs_without_store = plan.store_down == StoreDown::Run;
-        Ok(Entry { line: number, job, command, config, store: plan.store, runs_without_store, may_take_over })
+        let target = Target { config, store: plan.store };
+        Ok(Entry {
+            line: number,
+            job,
+            command,
+            argv,
+            target,
+            is_unnamed: false,
+            runs_without_store,
+            may_take_over,
+        })
     }
 
     fn parse_run(&self, command: &LineCommand) -> Result<(Global, RunArgs), Failure> {
@@ -381,7 +449,7 @@ impl<'a> Reader<'a> {
         Ok((global, args))
     }
 
-    fn config(&mut self, global: &Global, variables: &Variables) -> Result<Rc<Config>, Failure> {
+    fn config(&mut self, global: &Global, variables: &Variables) -> Result<Arc<Config>, Failure> {
         let flags = format!("{global:?}");
         let is_current = |loaded: &&LoadedConfig| {
             loaded.flags == flags
@@ -391,7 +459,7 @@ impl<'a> Reader<'a> {
             return Ok(loaded.config.clone());
         }
         let used = RefCell::new(Vec::new());
-        let config = Rc::new(Config::load_with_variables(settings::overrides(global), &|name| {
+        let config = Arc::new(Config::load_with_variables(settings::overrides(global), &|name| {
             used.borrow_mut().push((name.to_owned(), variables.get(name)));
             variables.get(name)
         })?);
@@ -403,7 +471,7 @@ impl<'a> Reader<'a> {
     fn link_siblings(&mut self) {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for entry in &mut self.entries {
-            groups.entry((entry.location(), entry.job.name.clone())).or_default().push(&mut entry.job);
+            groups.entry((entry.target.location(), entry.job.name.clone())).or_default().push(&mut entry.job);
         }
         for jobs in groups.into_values().filter(|jobs| jobs.len() > 1) {
             let periods = jobs.iter().filter_map(|job| job.settings.once.as_ref());
@@ -428,9 +496,22 @@ fn has_semaphores(store: &StoreChoice) -> bool {
 }
 
 impl Entry {
-    /// Returns its store, without secrets, and its namespace.
-    pub(super) fn location(&self) -> String {
-        format!("{} {}", self.store, self.config.namespace().value)
+    /// Returns the script that it gives to a shell, unless it starts another program.
+    pub(super) fn script(&self) -> Option<&str> {
+        match &self.argv[..] {
+            [shell, flag, script]
+                if flag == "-c" && (self.command.is_plain || line::is_posix_shell(shell)) =>
+            {
+                Some(script)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns its command and its input, which are the same for `./backup` as a plain line, after `-c` and after `--`.
+    pub(super) fn work(&self) -> String {
+        let command = self.script().map_or_else(|| self.argv.join(" "), |script| script.trim().to_owned());
+        format!("{command}\n{}", self.command.input.as_deref().unwrap_or_default())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Finds what is valid in a line, but probably not meant.
 
+mod background;
 mod programs;
 
 use std::path::Path;
@@ -24,6 +25,7 @@ pub(super) fn of(entry: &Entry) -> Vec<Problem> {
         .chain(truncated)
         .chain(homeless)
         .chain(check_period(entry))
+        .chain(background::check(entry))
         .chain(programs::check(entry))
         .collect()
 }

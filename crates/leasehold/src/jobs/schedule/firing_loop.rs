@@ -275,7 +275,7 @@ impl FiringLoop {
             Warning::Missed { at } => reporter
                 .warn(format_args!("has missed its firing at {}; a longer catch-up would run it", time(at))),
             Warning::NotInForce { at } => reporter
-                .warn(format_args!("was not scheduled at {}, so it waits for its next firing", time(at))),
+                .info(format_args!("was not scheduled at {}, so it waits for its next firing", time(at))),
             Warning::BlockerBroken { at } => reporter.warn(format_args!(
                 "has missed its firing at {}: {}; to run it, use: leasehold trigger {}",
                 time(at),

@@ -11,6 +11,7 @@ use leasehold_core::{Error, LockName};
 pub(super) struct Reporter {
     name: LockName,
     warn: Arc<dyn Fn(&str) + Send + Sync>,
+    info: Arc<dyn Fn(&str) + Send + Sync>,
     has_reported_error: Arc<AtomicBool>,
 }
 
@@ -22,7 +23,16 @@ impl fmt::Debug for Reporter {
 
 impl Reporter {
     pub(super) fn new(name: LockName, warn: impl Fn(&str) + Send + Sync + 'static) -> Self {
-        Self { name, warn: Arc::new(warn), has_reported_error: Arc::default() }
+        Self { name, warn: Arc::new(warn), info: Arc::new(|_| {}), has_reported_error: Arc::default() }
+    }
+
+    pub(super) fn set_info(&mut self, info: impl Fn(&str) + Send + Sync + 'static) {
+        self.info = Arc::new(info);
+    }
+
+    /// Like [`warn`](Self::warn), for what needs no attention.
+    pub(super) fn info(&self, text: impl fmt::Display) {
+        (self.info)(&format!("{} {text}", self.name));
     }
 
     /// Logs a sentence whose subject is the job's name.

@@ -94,7 +94,7 @@ fn dispatcher(words: &[Word]) -> Option<&'static str> {
 
 /// Returns whether the line is meant to have a local store. A check often runs without the fleet's store, as in a build.
 fn runs_on_each_host(entry: &Entry) -> bool {
-    let has_host_scope = entry.config.scope().is_some_and(|scope| scope.value == Scope::Host);
-    let has_own_store = matches!(entry.store.origin, Origin::Flag(_));
-    entry.store.url.scheme == Scheme::Sqlite && (has_host_scope || has_own_store)
+    let has_host_scope = entry.target.config.scope().is_some_and(|scope| scope.value == Scope::Host);
+    let has_own_store = matches!(entry.target.store.origin, Origin::Flag(_));
+    entry.target.store.url.scheme == Scheme::Sqlite && (has_host_scope || has_own_store)
 }
