@@ -19,5 +19,5 @@ mod server;
 mod stats;
 mod sys;
 
-pub use options::{Action, Address, Log, NotifyFormat, NotifyUrl, Options};
+pub use options::{Action, Address, Log, NotifyCommand, NotifyFormat, NotifyUrl, Options};
 pub use server::Server;

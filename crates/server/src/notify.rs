@@ -1,15 +1,18 @@
-//! Posts to a webhook when a job fails, misses a firing, becomes overdue or recovers, and when the store is down or
-//! loses its data.
+//! Tells a webhook or a command when a job fails, misses a firing, becomes overdue or recovers, and when the store is down
+//! or loses its data.
 //!
 //! The servers of a store elect one sender. It compares each sample of the jobs with what the store says has been
-//! reported, and writes to the store only after the webhook has accepted. A sender that dies in between is followed by
-//! one that posts the same notification with the same id.
+//! reported, and marks a change as reported only after the receiver has accepted it. A sender that dies in between is
+//! followed by one that sends the same notification with the same id.
 
 mod availability;
 mod body;
+mod command;
 mod loss;
 mod message;
+mod outbox;
 mod pace;
+mod receiver;
 mod reported;
 mod webhook;
 
@@ -19,25 +22,27 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold::bindings::IgnorePoison as _;
-use leasehold::jobs::alerts::{AlertSettings, Availability, Notice, Sample};
-use leasehold::jobs::list::JobStatus;
-use leasehold::{Backoff, BootTime, ConfigError, Leasehold, LockName, Result};
-use reqwest::StatusCode;
+use leasehold::jobs::alerts::{AlertSettings, Availability, Sample};
+use leasehold::jobs::list;
+use leasehold::{Backoff, BootTime, Leasehold, LockName, Result};
+use leasehold_query::format::micros;
 
 use self::message::Message;
-use self::reported::Reports;
-use self::webhook::Webhook;
+use self::outbox::Outbox;
+pub(crate) use self::receiver::Receiver;
 use crate::monitor::Monitor;
-use crate::options::{Log, NotifyUrl, Options};
-use crate::stats::Stats;
+use crate::monitor::jobs::JobList;
+use crate::options::{Log, Options};
 
 /// The lock that the sender holds.
 const ELECTION: &str = "lh:notify";
 const ELECTION_TTL: Duration = Duration::from_secs(15);
 const STORE_RETRY_DELAY: Duration = Duration::from_secs(2);
-/// A sender that reaches this delay steps down, in case another server can reach the webhook.
+/// A sender that reaches this delay steps down, in case another server can reach the receiver.
 const MAX_DELAY: Duration = Duration::from_secs(60);
-/// The delays after failed posts.
+/// How long that sender leaves the election to the others. If there are none, nobody watches the jobs for that long.
+const STEP_DOWN_TIME: Duration = Duration::from_secs(10);
+/// The delays after failed attempts.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), MAX_DELAY);
 /// How long one notification is retried.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
@@ -45,39 +50,36 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
 #[derive(Debug)]
 pub(crate) struct Notifier {
     client: Leasehold,
-    webhook: Webhook,
+    receiver: Receiver,
     settings: AlertSettings,
     availability: Mutex<Availability>,
     log: Arc<dyn Log>,
 }
 
-/// The posts that have failed.
+/// The attempts that have failed.
 #[derive(Debug, Default)]
 struct Failures {
     /// How many have failed since the last success.
     in_a_row: u32,
-    /// The status with which the last of them was refused.
-    status: Option<StatusCode>,
-    /// When a job's notification failed for the first and the last time.
-    jobs: BTreeMap<LockName, (BootTime, BootTime)>,
+    /// Why the last of them has failed.
+    summary: String,
+    /// The earliest time of the next attempt.
+    retry_at: BootTime,
+    /// When each job's notification last failed.
+    jobs: BTreeMap<LockName, BootTime>,
+}
+
+impl Failures {
+    fn delay(&self) -> Duration {
+        BACKOFF.delay(self.in_a_row.saturating_sub(1))
+    }
 }
 
 impl Notifier {
-    pub(crate) fn new(
-        client: Leasehold,
-        url: &NotifyUrl,
-        options: &Options,
-        stats: Arc<Stats>,
-        log: Arc<dyn Log>,
-    ) -> Result<Self, ConfigError> {
-        let webhook = Webhook::new(url, options.notify_format, client.clock().clone(), stats)?;
-        Ok(Self {
-            client,
-            webhook,
-            settings: AlertSettings { repeat: options.notify_repeat },
-            availability: Mutex::default(),
-            log,
-        })
+    pub(crate) fn new(client: Leasehold, receiver: Receiver, options: &Options, log: Arc<dyn Log>) -> Self {
+        let settings =
+            AlertSettings { repeat: options.notify_repeat, thresholds: options.alert_after.clone() };
+        Self { client, receiver, settings, availability: Mutex::default(), log }
     }
 
     pub(crate) async fn run(&self, monitor: &Monitor) -> Infallible {
@@ -95,7 +97,7 @@ impl Notifier {
         let mut last_warning = None;
         loop {
             let term = Box::pin(self.lead(monitor, &mut failures)).await;
-            let delay = if term.is_ok() { MAX_DELAY } else { STORE_RETRY_DELAY };
+            let delay = if term.is_ok() { STEP_DOWN_TIME } else { STORE_RETRY_DELAY };
             let warning = term.err().map(|error| (error.code(), error));
             if let Some((_, error)) = warning.as_ref().filter(|(code, _)| Some(*code) != last_warning) {
                 self.log.warn(&format!("not sending notifications: {error}"));
@@ -117,94 +119,101 @@ impl Notifier {
     }
 
     async fn send_changes(&self, monitor: &Monitor, failures: &mut Failures) -> Result<()> {
-        let began = self.client.clock().wall_micros();
-        let mut reports = Reports::read(&self.client, self.settings.clone()).await?;
+        let clock = self.client.clock();
+        let began = clock.wall_micros();
+        let mut outbox = Outbox::read(&self.client, self.settings.clone()).await?;
         let mut samples = monitor.watch_jobs();
         if failures.in_a_row == 0 {
             self.log.notice("this server sends the notifications");
         }
         // A sample from before this term may be older than what the last sender has reported.
         drop(samples.wait_for(|latest| latest.list.as_ref().is_some_and(|list| list.at >= began)).await);
+        let mut has_warned = false;
         loop {
             let list = samples.borrow_and_update().list.clone();
             if let Some(list) = list {
-                let store = self.availability.lock().ignore_poison().state();
-                self.send_all(
-                    Sample { at: list.at, jobs: &list.jobs, retired: &[], store },
-                    &mut reports,
-                    failures,
-                )
-                .await?;
+                self.add_changes(&list, &mut outbox).await?;
             }
-            let retries = failures.in_a_row.checked_sub(1).filter(|_| !failures.jobs.is_empty());
-            match retries.map(|retries| BACKOFF.delay(retries)) {
-                Some(MAX_DELAY) => return Ok(()),
-                Some(delay) => tokio::time::sleep(delay).await,
-                None => drop(samples.changed().await),
+            let is_time = clock.now() >= failures.retry_at;
+            if is_time {
+                self.send_all(&mut outbox, failures).await?;
+            }
+            if outbox.is_empty() {
+                drop(samples.changed().await);
+                continue;
+            }
+            // A store without room for the outbox must not stop the retries.
+            if let Err(error) = outbox.store().await
+                && !has_warned
+            {
+                has_warned = true;
+                self.log.warn(&format!("cannot store the notifications that wait: {error}"));
+            }
+            if is_time && failures.delay() == MAX_DELAY {
+                return Ok(());
+            }
+            tokio::select! {
+                _ = samples.changed() => {}
+                () = clock.sleep_until(failures.retry_at) => {}
             }
         }
     }
 
-    /// Sends what is due, until a post fails.
-    async fn send_all(
-        &self,
-        sample: Sample<'_>,
-        reports: &mut Reports,
-        failures: &mut Failures,
-    ) -> Result<()> {
-        let mut due = reports.alerts.changes(sample);
-        failures.jobs.retain(|name, _| due.iter().any(|change| change.job == *name));
-        // A notification that the webhook always refuses must not hold up the others.
-        due.sort_by_key(|change| failures.jobs.get(&change.job).map(|(_, last)| *last));
-        for change in due {
-            if let Some(notice) = change.notice
-                && let Some(job) = sample.jobs.iter().find(|job| job.name == change.job)
-                && !self.post(job, notice, reports, failures).await
-            {
-                return Ok(());
+    async fn add_changes(&self, list: &JobList, outbox: &mut Outbox) -> Result<()> {
+        let retired = list::retired(&self.client, &outbox.alerts().unlisted(&list.jobs)).await?;
+        let store = self.availability.lock().ignore_poison().state();
+        outbox.add(Sample { at: list.at, jobs: &list.jobs, retired: &retired, store });
+        Ok(())
+    }
+
+    /// Sends what is in the outbox, until an attempt fails.
+    async fn send_all(&self, outbox: &mut Outbox, failures: &mut Failures) -> Result<()> {
+        failures.jobs.retain(|job, _| outbox.first(job).is_some());
+        let mut jobs: Vec<_> = outbox.jobs().cloned().collect();
+        // A notification that the receiver always refuses must not hold up those of other jobs.
+        jobs.sort_by_key(|job| failures.jobs.get(job).copied());
+        for job in jobs {
+            while let Some(unsent) = outbox.first(&job) {
+                if let Some(message) = &unsent.message
+                    && !self.attempt(&job, message, unsent.reported.at, failures).await
+                {
+                    return Ok(());
+                }
+                outbox.remove_first(&job).await?;
             }
-            reports.write(&change.job, change.reported).await?;
         }
         Ok(())
     }
 
-    /// Returns whether the notification needs no further attempt.
-    async fn post(
-        &self,
-        job: &JobStatus,
-        notice: Notice,
-        reports: &Reports,
-        failures: &mut Failures,
-    ) -> bool {
-        let message = Message::of_job(&self.client, reports.id(&job.name, notice.event), notice, job);
-        let Err(error) = self.webhook.post(&message).await else {
+    /// Returns whether a notification that is due since the wall-clock time `since` needs no further attempt.
+    async fn attempt(&self, job: &LockName, message: &Message, since: u64, failures: &mut Failures) -> bool {
+        let Err(error) = self.receiver.send(message).await else {
             if std::mem::take(&mut failures.in_a_row) > 0 {
-                self.log.notice("the webhook accepts notifications again");
+                self.log.notice(&format!("{} accepts notifications again", self.receiver.name()));
             }
-            failures.jobs.remove(&job.name);
+            failures.jobs.remove(job);
             return true;
         };
-        let has_changed = std::mem::replace(&mut failures.status, error.status) != error.status;
-        if failures.in_a_row == 0 || has_changed {
+        if failures.in_a_row == 0 || failures.summary != error.summary {
             self.log.warn(&format!("cannot notify that {}: {error}; retrying", message.text));
         }
+        let clock = self.client.clock();
+        failures.summary.clone_from(&error.summary);
         failures.in_a_row = failures.in_a_row.saturating_add(1);
-        let now = self.client.clock().now();
-        let (first, last) = failures.jobs.entry(job.name.clone()).or_insert((now, now));
-        *last = now;
-        let gives_up = now.since(*first) >= GIVE_UP_AFTER;
+        failures.retry_at = clock.now().after(failures.delay());
+        failures.jobs.insert(job.clone(), clock.now());
+        let gives_up = clock.wall_micros().saturating_sub(since) >= micros(GIVE_UP_AFTER);
         if gives_up {
             self.log.warn(&format!("gave up notifying that {}: {error}", message.text));
-            failures.jobs.remove(&job.name);
         }
         gives_up
     }
 
-    /// Posts a message that the store does not keep, until the webhook accepts it. `news` names it in the log.
+    /// Sends a message that the store does not keep, until the receiver accepts it. `news` names it in the log.
     async fn deliver(&self, message: &Message, news: &str) {
         let mut waited = Duration::ZERO;
         let mut failures = 0;
-        while let Err(error) = self.webhook.post(message).await {
+        while let Err(error) = self.receiver.send(message).await {
             if waited >= GIVE_UP_AFTER {
                 self.log.warn(&format!("gave up notifying that {news}: {error}"));
                 return;

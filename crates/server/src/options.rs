@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use leasehold::jobs::alerts::Threshold;
 use leasehold::{Code, ConfigError, LockName};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -41,8 +42,12 @@ pub struct Options {
     pub notify_url: Option<NotifyUrl>,
     /// The body to post there. The default depends on the URL.
     pub notify_format: Option<NotifyFormat>,
-    /// How often to post again while a job still has a problem.
+    /// The command to run in place of a post.
+    pub notify_command: Option<NotifyCommand>,
+    /// How often to notify again while a job still has a problem.
     pub notify_repeat: Option<Duration>,
+    /// How many firings of a job must fail in a row before that is reported.
+    pub alert_after: Vec<Threshold>,
 }
 
 impl Options {
@@ -56,15 +61,39 @@ impl Options {
     ///
     /// # Errors
     ///
-    /// Fails if other machines could take locks without a token, or if reminders have nowhere to go.
+    /// Fails if other machines could take locks without a token, or if the settings for notifications do not fit together.
     pub fn check(&self) -> Result<(), ConfigError> {
-        if self.notify_repeat.is_some() && self.notify_url.is_none() {
-            let error = ConfigError::new("--notify-repeat needs a webhook").code(Code::VALUE);
-            return Err(error.help("give --notify-url or LEASEHOLD_NOTIFY_URL"));
-        }
+        self.check_notifications()?;
         let Some(address) = self.public_address().filter(|_| self.auth_file.is_none()) else { return Ok(()) };
         let error = ConfigError::new(format!("listening on {address} needs --auth-file")).code(Code::VALUE);
         Err(error.help("without tokens, anybody who reaches the port could take locks"))
+    }
+
+    fn check_notifications(&self) -> Result<(), ConfigError> {
+        let refuse = |text: &str, help: &str| Err(ConfigError::new(text).code(Code::VALUE).help(help));
+        if self.notify_command.is_some() {
+            if self.notify_url.is_some() {
+                return refuse(
+                    "--notify-command cannot be used with a webhook",
+                    "remove --notify-url or LEASEHOLD_NOTIFY_URL; to reach both, let the command post too",
+                );
+            }
+            if self.notify_format.is_some_and(|format| format != NotifyFormat::Json) {
+                return refuse(
+                    "--notify-command takes no format but json",
+                    "remove --notify-format or LEASEHOLD_NOTIFY_FORMAT",
+                );
+            }
+        } else if self.notify_url.is_none() {
+            let help = "give --notify-url, LEASEHOLD_NOTIFY_URL or --notify-command";
+            if self.notify_repeat.is_some() {
+                return refuse("--notify-repeat needs a webhook or a command", help);
+            }
+            if !self.alert_after.is_empty() {
+                return refuse("--alert-after needs a webhook or a command", help);
+            }
+        }
+        Ok(())
     }
 }
 
@@ -113,6 +142,30 @@ impl FromStr for NotifyUrl {
                 .code(Code::VALUE)
                 .help("give --notify-url or LEASEHOLD_NOTIFY_URL a URL that begins with http:// or https://")
         })
+    }
+}
+
+/// A command line for `/bin/sh`. It may hold a secret, and is never shown.
+#[derive(Clone)]
+pub struct NotifyCommand(pub(crate) String);
+
+impl fmt::Debug for NotifyCommand {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("NotifyCommand(***)")
+    }
+}
+
+impl FromStr for NotifyCommand {
+    type Err = ConfigError;
+
+    fn from_str(text: &str) -> Result<Self, ConfigError> {
+        // The shell would exit with 0, and so drop every notification.
+        if text.trim().is_empty() {
+            return Err(ConfigError::new("the command for notifications is empty")
+                .code(Code::VALUE)
+                .help("give --notify-command a command that reads JSON from stdin"));
+        }
+        Ok(Self(text.to_owned()))
     }
 }
 

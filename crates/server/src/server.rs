@@ -22,7 +22,7 @@ use tower_service::Service as _;
 use crate::access::log::Line;
 use crate::net::tls::Certificate;
 use crate::net::{HalfClose, Listener, Peer, Phase, Socket};
-use crate::notify::Notifier;
+use crate::notify::{Notifier, Receiver};
 use crate::options::{Log, Options};
 use crate::outage::Use;
 use crate::problem::StoreFailure;
@@ -72,10 +72,9 @@ impl Server {
         let tls =
             options.tls.as_ref().map(|(certificate, key)| Certificate::open(certificate, key)).transpose()?;
         let app = Arc::new(App::new(options, client, (Arc::new(config), &store.url), log)?);
-        let notifier = app.options.notify_url.as_ref().map(|url| {
-            Notifier::new(app.client.clone(), url, &app.options, app.stats.clone(), app.log.clone())
-        });
-        let notifier = notifier.transpose()?;
+        let receiver = Receiver::new(&app.options, app.client.clock().clone(), app.stats.clone())?;
+        let notifier = receiver
+            .map(|receiver| Notifier::new(app.client.clone(), receiver, &app.options, app.log.clone()));
         let listener = Listener::bind(&app.options.address)?;
         for limit in app.leases.limits() {
             app.log.notice(&format!("with {}, {limit}", app.client.store()));

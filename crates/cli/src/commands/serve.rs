@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
+use leasehold::jobs::alerts::Threshold;
 use leasehold::{Builder, Code, ConfigError};
 use leasehold_query::json::{self, V1};
-use leasehold_server::{Action, Address, Log, Options, Server};
+use leasehold_server::{Action, Address, Log, NotifyCommand, Options, Server};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -73,9 +74,15 @@ pub(crate) struct ServeArgs {
     /// The body to post; by default, the URL's host chooses it [env: LEASEHOLD_NOTIFY_FORMAT]
     #[arg(long, value_name = "json|slack|discord|teams")]
     notify_format: Option<String>,
-    /// Post again this often while a job still has that problem
+    /// Instead of posting, run this with /bin/sh for each notification, with its JSON on stdin
+    #[arg(long, value_name = "COMMAND", value_parser = NotifyCommand::from_str)]
+    notify_command: Option<NotifyCommand>,
+    /// Notify again this often while a job still has that problem
     #[arg(long, value_name = "DUR", value_parser = parse_repeat)]
     notify_repeat: Option<Duration>,
+    /// Report the failures of matching jobs only after N in a row; may be repeated, and the last match counts
+    #[arg(long, value_name = "PATTERN=N", value_parser = Threshold::from_str)]
+    alert_after: Vec<Threshold>,
     /// Log each request, to stderr or --log
     #[arg(long)]
     access_log: bool,
@@ -121,7 +128,9 @@ pub(crate) async fn serve(args: ServeArgs, global: &Global, printer: Printer) ->
         access_log: args.access_log,
         notify_url: notify_url.map(|url| url.parse()).transpose()?,
         notify_format: notify_format.map(|format| format.parse()).transpose()?,
+        notify_command: args.notify_command,
         notify_repeat: args.notify_repeat,
+        alert_after: args.alert_after,
     };
     options.check()?;
     let config = settings::config(global)?;

@@ -4,6 +4,7 @@
 
 mod availability;
 mod rules;
+mod threshold;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,6 +13,7 @@ use leasehold_core::LockName;
 
 pub use self::availability::{Availability, Outage, StoreEvent, StoreState};
 pub use self::rules::{Event, Notice, Reported};
+pub use self::threshold::Threshold;
 use super::list::JobStatus;
 
 /// The operator's choices.
@@ -19,6 +21,8 @@ use super::list::JobStatus;
 pub struct AlertSettings {
     /// The time between reminders.
     pub repeat: Option<Duration>,
+    /// The jobs whose first failures in a row are not reported.
+    pub thresholds: Vec<Threshold>,
 }
 
 /// One complete read of the list of jobs.

@@ -22,7 +22,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 const PROBE_LIFETIME: Duration = Duration::from_secs(1);
 
 impl Notifier {
-    /// Reports each outage. The probes go on while the webhook fails, since one network fault may cut off both.
+    /// Reports each outage. The probes go on while the receiver fails, since one network fault may cut off both.
     pub(super) async fn report_outages(&self, monitor: &Monitor) -> Infallible {
         let (sender, mut messages) = mpsc::unbounded_channel::<Message>();
         let deliver = async {

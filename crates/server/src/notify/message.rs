@@ -1,20 +1,21 @@
 //! What a notification says.
 
-use leasehold::Leasehold;
 use leasehold::config::exact;
 use leasehold::history::EndedRun;
-use leasehold::jobs::alerts::{Event, Notice, Outage, StoreEvent};
+use leasehold::jobs::alerts::{Event, Notice, Outage, Sample, StoreEvent};
 use leasehold::jobs::list::JobStatus;
+use leasehold::{Leasehold, LockName};
 use leasehold_query::format::{humanize, micros, sanitize, utc_seconds};
 use leasehold_query::jobs::{JobOutput, describe_blocker, describe_failure};
 use leasehold_query::json::{Time, V1};
 use leasehold_query::skips;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::reported::hash;
 use crate::monitor::loss::DataLoss;
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Message {
     pub(super) id: String,
     /// One line for people. It has users' text, so each format must escape it.
@@ -24,7 +25,19 @@ pub(super) struct Message {
 }
 
 impl Message {
-    pub(super) fn of_job(client: &Leasehold, id: String, notice: Notice, job: &JobStatus) -> Self {
+    /// Returns `None` if the sample does not have the job.
+    pub(super) fn of_change(
+        client: &Leasehold,
+        id: String,
+        notice: Notice,
+        name: &LockName,
+        sample: Sample<'_>,
+    ) -> Option<Self> {
+        let job = sample.jobs.iter().find(|job| job.name == *name)?;
+        Some(Self::of_job(client, id, notice, job))
+    }
+
+    fn of_job(client: &Leasehold, id: String, notice: Notice, job: &JobStatus) -> Self {
         let Notice { event, is_reminder } = notice;
         let prefix = if is_reminder { "reminder: " } else { "" };
         let namespace = client.namespace();

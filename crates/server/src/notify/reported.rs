@@ -20,9 +20,9 @@ const PARTS: u128 = 16;
 
 /// A marker's text.
 #[derive(Debug, Serialize, Deserialize)]
-struct Text {
-    job: String,
-    version: u64,
+pub(super) struct Text {
+    pub(super) job: String,
+    pub(super) version: u64,
     failed: bool,
     overdue: bool,
     #[serde(default)]
@@ -30,6 +30,21 @@ struct Text {
     failure_ms: Option<u64>,
     /// How old the sample was when the marker was written.
     sample_age_ms: u64,
+}
+
+impl Text {
+    pub(super) fn new(client: &Leasehold, job: &LockName, version: u64, reported: Reported) -> Self {
+        let Reported { failed, overdue, missed, at, failure_ms } = reported;
+        let sample_age_ms = client.clock().wall_micros().saturating_sub(at) / 1000;
+        Self { job: job.to_string(), version, failed, overdue, missed, failure_ms, sample_age_ms }
+    }
+
+    /// Returns the state that it holds, if its marker has this age.
+    pub(super) fn reported(&self, client: &Leasehold, age: Duration) -> Reported {
+        let Self { failed, overdue, missed, failure_ms, sample_age_ms, job: _, version: _ } = *self;
+        let at = time_of(client, age.saturating_add(Duration::from_millis(sample_age_ms)));
+        Reported { failed, overdue, missed, at, failure_ms }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -42,70 +57,71 @@ struct Stored {
 #[derive(Debug)]
 pub(super) struct Reports {
     client: Leasehold,
-    pub(super) alerts: Alerts,
     /// Text that keeps the ids of different stores apart.
     salt: String,
     jobs: BTreeMap<LockName, Stored>,
 }
 
 impl Reports {
-    pub(super) async fn read(client: &Leasehold, settings: AlertSettings) -> Result<Self> {
+    pub(super) async fn read(client: &Leasehold, settings: AlertSettings) -> Result<(Self, Alerts)> {
         let salt = format!("{} {}", client.owner().id(), client.clock().wall_micros());
         let first = marker(client, marker_name(client, "since")?, "since".to_owned(), salt);
         let first = match client.with_ledger(WriteMarker(first.clone())).await? {
             MarkerOutcome::Made => first,
             MarkerOutcome::Already(marker) => *marker,
         };
-        let before = |age: Duration| client.clock().wall_micros().saturating_sub(micros(age));
-        let mut alerts = Alerts::new(settings, before(first.age));
+        let mut alerts = Alerts::new(settings, time_of(client, first.age));
         let parts = (0..PARTS).map(async |part| {
             let name = marker_name(client, &format!("{part:x}"))?;
             client.read_ledger(ListMarkers { kind: MarkerKind::Job, name }).await
         });
         let mut jobs = BTreeMap::<_, Stored>::new();
         for marker in try_join_all(parts).await?.into_iter().flatten() {
-            let Ok(Text { job, version, failed, overdue, missed, failure_ms, sample_age_ms }) =
-                serde_json::from_str(&marker.text)
-            else {
-                continue;
-            };
-            let job = LockName::parse(&job)?;
+            let Ok(text) = serde_json::from_str::<Text>(&marker.text) else { continue };
+            let job = LockName::parse(&text.job)?;
             let stored = jobs.entry(job.clone()).or_default();
             stored.keys.push(marker.key);
-            if version > stored.version {
-                let at = before(marker.age + Duration::from_millis(sample_age_ms));
-                stored.version = version;
-                alerts.record(job, Reported { failed, overdue, missed, at, failure_ms });
+            if text.version > stored.version {
+                stored.version = text.version;
+                alerts.record(job, text.reported(client, marker.age));
             }
         }
-        Ok(Self { client: client.clone(), alerts, salt: first.text, jobs })
+        Ok((Self { client: client.clone(), salt: first.text, jobs }, alerts))
     }
 
-    /// Returns the id of a job's next notification, which is the same on every server.
-    pub(super) fn id(&self, job: &LockName, event: Event) -> String {
-        let version = self.jobs.get(job).map_or(0, |stored| stored.version);
+    /// Returns the version of a job's marker, or 0 if it has none.
+    pub(super) fn version(&self, job: &LockName) -> u64 {
+        self.jobs.get(job).map_or(0, |stored| stored.version)
+    }
+
+    /// Returns the id of the notification that follows a version, which is the same on every server.
+    pub(super) fn id(&self, job: &LockName, version: u64, event: Event) -> String {
         format!("{:032x}", hash(&format!("{} {version} {event} {job}", self.salt)))
     }
 
     pub(super) async fn write(&mut self, job: &LockName, reported: Reported) -> Result<()> {
         let client = &self.client;
         let stored = self.jobs.entry(job.clone()).or_default();
-        let Reported { failed, overdue, missed, at, failure_ms } = reported;
         let version = stored.version + 1;
-        let sample_age_ms = client.clock().wall_micros().saturating_sub(at) / 1000;
-        let text = Text { job: job.to_string(), version, failed, overdue, missed, failure_ms, sample_age_ms };
-        let hash = hash(job.as_str());
-        let text = serde_json::json!(text).to_string();
-        let name = marker_name(client, &format!("{:x}", hash % PARTS))?;
-        let key = format!("{hash:x}-{version}");
+        let text = serde_json::json!(Text::new(client, job, version, reported)).to_string();
+        let name = marker_name(client, &format!("{:x}", hash(job.as_str()) % PARTS))?;
+        let key = marker_key(job, version);
         client.with_ledger(WriteMarker(marker(client, name.clone(), key.clone(), text))).await?;
-        self.alerts.record(job.clone(), reported);
         for key in std::mem::replace(stored, Stored { version, keys: vec![key] }).keys {
             // A marker that stays is harmless, and the next sender removes it.
             drop(client.with_ledger(DeleteMarker { kind: MarkerKind::Job, name: name.clone(), key }).await);
         }
         Ok(())
     }
+}
+
+/// Returns the wall-clock time of something that has this age.
+fn time_of(client: &Leasehold, age: Duration) -> u64 {
+    client.clock().wall_micros().saturating_sub(micros(age))
+}
+
+pub(super) fn marker_key(job: &LockName, version: u64) -> String {
+    format!("{:x}-{version}", hash(job.as_str()))
 }
 
 pub(super) fn marker_name(client: &Leasehold, part: &str) -> Result<LockName> {

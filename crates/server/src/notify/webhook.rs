@@ -1,9 +1,7 @@
 //! Posts to the webhook. Its URL is a secret, so no error names any part of it.
 
 use std::error::Error;
-use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -17,38 +15,20 @@ use tokio::sync::Mutex;
 use super::body;
 use super::message::Message;
 use super::pace::{Pace, requested_delay};
+use super::receiver::{DeliveryError, SHOWN_CHARS, TIMEOUT};
 use crate::options::{NotifyFormat, NotifyUrl};
 use crate::stats::Stats;
 
-const TIMEOUT: Duration = Duration::from_secs(10);
 /// How much of a refusal is read. It is far more than is shown, so that no secret is cut in two before it is found.
 const READ_BYTES: usize = 16 << 10;
-const SHOWN_CHARS: usize = 200;
 /// A shorter part of a URL, such as `api` or `v1`, is taken to be no secret unless it is the password.
 const MIN_SECRET_BYTES: usize = 5;
 /// A connector of Teams responds with status 200 and one of these texts if it has not delivered the message.
 const TEAMS_REFUSALS: [&str; 2] =
     ["Microsoft Teams endpoint returned HTTP error", "Webhook message delivery failed"];
 
-/// Why a post has failed.
 #[derive(Debug)]
-pub(super) struct PostError {
-    /// The response's status, if there was one.
-    pub(super) status: Option<StatusCode>,
-    summary: String,
-    /// The start of the response. It may quote the notification, so only the log has it.
-    excerpt: String,
-}
-
-impl fmt::Display for PostError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let separator = if self.excerpt.is_empty() { "" } else { ": " };
-        write!(f, "{}{separator}{}", self.summary, self.excerpt)
-    }
-}
-
-#[derive(Debug)]
-pub(super) struct Webhook {
+pub(crate) struct Webhook {
     client: Client,
     url: NotifyUrl,
     format: NotifyFormat,
@@ -86,7 +66,7 @@ impl Webhook {
     }
 
     /// Waits until the webhook takes another post, makes one attempt, and returns why it failed.
-    pub(super) async fn post(&self, message: &Message) -> Result<(), PostError> {
+    pub(super) async fn post(&self, message: &Message) -> Result<(), DeliveryError> {
         let mut pace = self.pace.lock().await;
         self.clock.sleep_until(pace.next_at()).await;
         let result = self.send(message, &mut pace).await;
@@ -97,7 +77,7 @@ impl Webhook {
         result
     }
 
-    async fn send(&self, message: &Message, pace: &mut Pace) -> Result<(), PostError> {
+    async fn send(&self, message: &Message, pace: &mut Pace) -> Result<(), DeliveryError> {
         let request = self.client.post(self.url.0.clone()).header(CONTENT_TYPE, "application/json");
         let request = request
             .header("Idempotency-Key", &message.id)
@@ -107,9 +87,8 @@ impl Webhook {
         let status = response.status();
         let delay = requested_delay(response.headers(), self.clock.wall_micros());
         pace.end(self.clock.now(), status, delay);
-        let refused = |summary: String, body: &str| {
-            Err(PostError { status: Some(status), summary, excerpt: excerpt(body, &self.url.0) })
-        };
+        let refused =
+            |summary: String, body: &str| Err(DeliveryError { summary, excerpt: excerpt(body, &self.url.0) });
         if !status.is_success() {
             let body = read_start(response).await.unwrap_or_default();
             return refused(format!("the webhook responded with {status}"), &body);
@@ -123,13 +102,13 @@ impl Webhook {
         Ok(())
     }
 
-    fn unanswered(&self, error: reqwest::Error) -> PostError {
+    fn unanswered(&self, error: reqwest::Error) -> DeliveryError {
         let summary = if error.is_timeout() {
             format!("the webhook did not respond within {}s", TIMEOUT.as_secs())
         } else {
             describe(error, &self.url.0)
         };
-        PostError { status: None, summary, excerpt: String::new() }
+        DeliveryError { summary, excerpt: String::new() }
     }
 }
 
