@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 from guide import DIRECTORY as GUIDES
 from guide import adapt, block, blocks
-from recipes import CRONTAB, DIRECTORY, Line, Run, Trial, code_of, commands_in, files, lines_of
+from recipes import CRONTAB, DIRECTORY, SCHEDULER_CONFIG, Line, Run, Trial, code_of, commands_in, files, lines_of
 from stores import url_of
 from support import TIMEOUT, Processes, until
 from webhooks import Webhook
@@ -404,7 +404,10 @@ def run_together(cases: dict[Line, Callable[[Trial], None]], directory: Path) ->
 def test_every_line_has_one_class() -> None:
     classed = [line_with(file, pattern) for file, pattern, _ in CLASSES] + lines_of(CRONTAB)
     assert sorted(map(str, classed)) == sorted(str(line) for file in files() for line in lines_of(file))
-    assert [file for file in files() if not lines_of(file)] == ["kubernetes/role.yaml", "systemd/report.timer"]
+    without_lines = [file for file in files() if not lines_of(file)]
+    # test_notify_command.py runs these.
+    scripts = ["notify/mail.sh", "notify/pagerduty.sh"]
+    assert without_lines == ["kubernetes/role.yaml", *scripts, SCHEDULER_CONFIG, "systemd/report.timer"]
 
 
 @pytest.mark.parametrize("case", CASES)
@@ -454,6 +457,14 @@ def test_each_scheduler_has_a_name_and_time_to_drain() -> None:
         assert seconds >= int(drain_minutes) * 60 + 30, line
     # Any other mode would signal the jobs at once, or leave them behind.
     assert "\nKillMode=mixed\n" in (DIRECTORY / "systemd/scheduler.service").read_text()
+
+
+def test_each_scheduler_and_the_guide_have_the_configuration() -> None:
+    assert [
+        line.file for line in scheduler_lines() if SCHEDULER_CONFIG not in (DIRECTORY / line.file).read_text()
+    ] == []
+    settings = re.sub(r"(?m)^#.*\n", "", (DIRECTORY / SCHEDULER_CONFIG).read_text())
+    assert settings in block("console", "config.toml", "cron.md")
 
 
 @pytest.mark.parametrize("file", ALERT_FILES)
