@@ -45,6 +45,7 @@ pub use self::run::begin::Begun;
 pub use self::run::busy::BusyWarning;
 pub use self::run::claimant::{AfterFailedWatch, Claimant, Conditions, Grant, Halt, Phase, Sharing, Terms};
 pub use self::run::finish::{FinishedRun, HeldLease, Step};
+pub use self::run::lost::UnstoredLoss;
 pub use self::run::record::PendingRecord;
 pub use self::run::requested::Requested;
 pub use self::run::saved::{SavedAttempt, find_unclaimed};

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use leasehold::config::{OnBusy, OnPaused};
 use leasehold::history::{History, Leftovers, RecordText, SeenRun, WINDOW};
-use leasehold::jobs::{FollowUp, PendingRecord, Refusal, Requested, RunSpec, Started, Warning};
+use leasehold::jobs::{FollowUp, PendingRecord, Refusal, Requested, RunSpec, Started, UnstoredLoss, Warning};
 use leasehold::markers::{PeriodSlot, eviction_warning};
 use leasehold::{BootTime, Busy, Clock, Code, Error, Leasehold, LockName, Marker, Result, jobs};
 use leasehold_query::{format, ledger, pauses};
@@ -40,6 +40,7 @@ enum Stage {
     Finished {
         record: PendingRecord,
         has_marker: bool,
+        unstored_loss: Option<Box<UnstoredLoss>>,
     },
     /// The library is working on it, or it has been recorded.
     #[default]
@@ -279,7 +280,7 @@ impl<'a> Bookkeeper<'a> {
         timeout: Duration,
     ) {
         let (record, has_marker) = match self.stage.take() {
-            Stage::Finished { record, has_marker } => (record, has_marker),
+            Stage::Finished { record, has_marker, .. } => (record, has_marker),
             Stage::Skipped(run) => {
                 let Some(text) = self.info.borrow().record(result, self.clock.now()) else { return };
                 (run.record(client, client.owner(), text), false)
@@ -308,6 +309,29 @@ impl<'a> Bookkeeper<'a> {
             let warning = format::sanitize(&warning);
             self.printer.warn(format_args!("{} may run again: {warning}", self.plan.name));
         }
+    }
+
+    /// Takes the record of a run that has lost its lease in an outage. The future writes it once the store is back.
+    pub(crate) fn take_lost_record(&self) -> Option<impl Future<Output = ()>> {
+        let (record, loss) = match self.stage.take() {
+            Stage::Finished { record, unstored_loss: Some(loss), .. } => (record, loss),
+            other => {
+                self.stage.replace(other);
+                return None;
+            }
+        };
+        Some(async move {
+            match Box::pin(loss.record(record)).await {
+                Ok(warnings) => warnings.into_iter().for_each(|warning| self.warn(warning)),
+                Err(Error::Unsupported(_)) => {}
+                Err(error) => self.warn_unrecorded(&error),
+            }
+        })
+    }
+
+    /// Returns whether a scheduler has started this run.
+    pub(crate) fn has_scheduler(&self) -> bool {
+        self.plan.options.firing.is_some()
     }
 
     /// Prints a warning of the library, with the command that deals with it.

@@ -2,6 +2,8 @@
 
 use std::ffi::OsString;
 
+use super::failure_note::NOTE_VARIABLE;
+
 /// The shell for `-c`, and for a crontab without `SHELL`.
 pub(crate) const DEFAULT_SHELL: &str = "/bin/sh";
 /// The crontab's shell. `SHELL` itself will not do, because the scheduler may have inherited that.
@@ -21,7 +23,7 @@ pub(super) fn shell(is_scheduled: bool) -> OsString {
 /// Returns the changes to the command's environment.
 pub(super) fn for_command(is_scheduled: bool) -> impl Iterator<Item = (&'static str, Option<String>)> {
     let directory = std::env::var(DIRECTORY_VARIABLE).ok().filter(|_| is_scheduled);
-    let removed = [(SHELL_VARIABLE, None), (DIRECTORY_VARIABLE, None)];
+    let removed = [(SHELL_VARIABLE, None), (DIRECTORY_VARIABLE, None), (NOTE_VARIABLE, None)];
     removed.into_iter().chain(directory.map(|directory| ("PWD", Some(directory))))
 }
 

@@ -56,7 +56,9 @@ pub struct RecordText {
     pub error: Option<String>,
     /// The slot of a job with a period or key.
     pub slot: Option<String>,
-    /// Set if that slot is not one of the period that the list of jobs has for this name.
+    /// The time of the firing, if a scheduler has started the run.
+    pub firing_at: Option<String>,
+    /// Set if the slot is not one of the period that the list of jobs has for this name.
     pub other_period: Option<bool>,
     /// The number of the run among the attempts at its slot, if the job has a standby or retries.
     pub attempt: Option<u32>,
@@ -136,6 +138,9 @@ impl SeenRun {
 }
 
 impl RecordText {
+    /// The `error` of a run that was stopped with its scheduler, whichever error the stop has caused in its work.
+    pub const STOPPED: &str = "stopped";
+
     /// Returns the text of an event, to which the caller adds the details.
     #[must_use]
     pub fn event(name: &str) -> Self {

@@ -18,6 +18,7 @@
 //! | [`skipped`], [`busy`] | A run that has not started, and whether that leaves its work undone. |
 //! | [`started`], [`finish`] | A run at work, and the requests that end it. |
 //! | [`record`] | The history and the list of jobs, after a release or a skip. |
+//! | [`lost`] | The record of a run that has lost its lease in an outage. |
 //! | [`saved`] | A started run that another process finishes. |
 //! | [`library`], [`leases`], [`running`], [`job_run`], [`row_lookup`] | The library's own front end. |
 
@@ -28,6 +29,7 @@ pub(crate) mod finish;
 pub(crate) mod job_run;
 mod leases;
 pub(crate) mod library;
+pub(crate) mod lost;
 pub(crate) mod record;
 pub(crate) mod requested;
 pub(crate) mod row_lookup;

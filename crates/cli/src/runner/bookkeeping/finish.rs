@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold::history::RecordText;
 use leasehold::jobs::{FinishedRun, HeldLease, RunEnd, Step, Warning, WorkResult};
 use leasehold::{Code, Leasehold, Lost, LostReason, Result};
 
@@ -35,7 +36,10 @@ impl Bookkeeper<'_> {
         };
         let lease = if let Some(StopReason::Lost(reason)) = stopped { Err(Lost::new(reason)) } else { lease };
         let info = self.info.borrow();
-        let details = info.details(self.clock.now());
+        let mut details = info.details(self.clock.now());
+        if work == WorkResult::Stopped && self.has_scheduler() {
+            details.error = Some(RecordText::STOPPED.to_owned());
+        }
         RunEnd { lease, details, ..RunEnd::new(work, info.ran.unwrap_or_default()) }
     }
 
@@ -57,9 +61,19 @@ impl Bookkeeper<'_> {
         let Stage::Started(run) = self.stage.take() else {
             return Released { result: None, lost: end.lease.clone().err(), is_marked: false };
         };
-        let FinishedRun { marked, is_done, has_marker, warning, cooldown, released, lost, record, follow_up } =
-            run.finish(client, end, lease).await;
-        self.stage.replace(Stage::Finished { record, has_marker });
+        let FinishedRun {
+            marked,
+            is_done,
+            has_marker,
+            warning,
+            cooldown,
+            released,
+            lost,
+            record,
+            unstored_loss,
+            follow_up,
+        } = run.finish(client, end, lease).await;
+        self.stage.replace(Stage::Finished { record, has_marker, unstored_loss });
         self.follow_up.replace(follow_up);
         self.info.borrow_mut().is_done = is_done;
         self.info.borrow_mut().cooldown = Some(cooldown).filter(|left| !left.is_zero() && released.is_some());

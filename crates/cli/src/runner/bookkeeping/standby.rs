@@ -8,6 +8,7 @@ use leasehold::{Busy, Leasehold};
 use leasehold_query::format::sanitize;
 
 use super::Bookkeeper;
+use crate::runner::failure_note;
 use crate::runner::report::{RunInfo, Skipped};
 
 /// A check that takes longer than this is standing by.
@@ -52,9 +53,11 @@ impl Bookkeeper<'_> {
     pub(crate) fn warn_if_final(&self) {
         let FollowUp::Final(why) = *self.follow_up.borrow() else { return };
         if self.spec.is_scheduled() {
-            // The scheduler warns of the exit code and names the firing, so this says only what follows.
-            let text = format!("{}: {}", self.plan.name, self.spec.explain(why));
-            self.printer.notice("", self.with_advice(text, why));
+            // The scheduler adds this to its warning, which has the line, the firing and the exit code.
+            let note = self.with_advice(self.spec.explain(why), why);
+            if !failure_note::send(&note) {
+                self.printer.notice("", format_args!("{}: {note}", self.plan.name));
+            }
         } else {
             self.printer.warn(self.describe_undone(why));
         }

@@ -8,6 +8,7 @@ use futures_util::future::{OptionFuture, join3, join4};
 use leasehold_core::{Error, LockName, Lost, Marker, MarkerOutcome, Result};
 use tokio::sync::oneshot;
 
+use super::lost::UnstoredLoss;
 use super::record::{self, PendingRecord};
 use super::started::{FollowUp, Started};
 use crate::client::Leasehold;
@@ -89,6 +90,8 @@ pub struct FinishedRun {
     pub lost: Option<Lost>,
     /// The record. The front end chooses when to wait for it.
     pub record: PendingRecord,
+    /// Set if the store may be too long in coming back for that. A front end that stays anyway writes the record through it.
+    pub unstored_loss: Option<Box<UnstoredLoss>>,
     /// What follows the run.
     pub follow_up: FollowUp,
 }
@@ -120,6 +123,7 @@ impl<L: HeldLease> Finishing<'_, L> {
         let Self { run, client, end, lease, .. } = self;
         let spec = run.spec();
         let final_writes = run.settle(client, end);
+        let recorded = run.loss_recorded.clone().drop_guard();
         let (marked, warning) = if final_writes.marker == MarkerChange::Write {
             self.store_success(final_writes).await
         } else {
@@ -134,6 +138,7 @@ impl<L: HeldLease> Finishing<'_, L> {
             released: None,
             lost: None,
             record: PendingRecord::default(),
+            unstored_loss: None,
             follow_up: run.follow_up(),
         };
         let awaits_release = match (&finished.marked, spec.settings.policy.if_unmarked) {
@@ -162,6 +167,11 @@ impl<L: HeldLease> Finishing<'_, L> {
             && self.committed.is_some_and(|committed| committed.recovered_for.is_some())
         {
             text.error = Some(RECOVERED.to_owned());
+        }
+        let is_unfinished =
+            final_writes.end == AttemptEnd::Lost && final_writes.marker != MarkerChange::Write;
+        if is_unfinished && final_writes.is_expiring && text.is_some() {
+            finished.unstored_loss = UnstoredLoss::of(client, run, recorded).map(Box::new);
         }
         finished.record = run.record(client, text, past);
         finished

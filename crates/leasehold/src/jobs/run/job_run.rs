@@ -10,7 +10,7 @@ use leasehold_core::{Code, ConfigError, Lost, Result, Token};
 use serde::Serialize;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::running::{Running, STOPPED, SharedCommit, Unfinished};
+use super::running::{Running, SharedCommit, Unfinished};
 use super::spec::RunSpec;
 use super::started::Started;
 use crate::client::Leasehold;
@@ -231,12 +231,12 @@ impl JobRun {
     pub(crate) async fn finish(mut self, mut ending: Ending) -> Result<()> {
         let lease = self.check().map(drop);
         if lease.is_err() && self.interrupted.is_cancelled() {
-            ending = Ending { is_stopped: true, ..Ending::failed(STOPPED) };
+            ending = Ending { is_stopped: true, ..Ending::failed(RecordText::STOPPED) };
         }
         let Notes { remembered, failure_reason } = self.notes().clone();
         if let Some(failure) = ending.failure {
             let is_shutdown = ending.is_stopped && self.spec().settings.has_scheduler();
-            let usual = if is_shutdown { STOPPED.to_owned() } else { failure };
+            let usual = if is_shutdown { RecordText::STOPPED.to_owned() } else { failure };
             ending.failure = Some(failure_reason.unwrap_or(usual));
         }
         self.working.token().cancel();

@@ -30,9 +30,6 @@ const LIMIT_GRACE: Duration = Duration::from_secs(5);
 /// How long the caller of committed work waits for the store. Its transaction has already settled the matter.
 const COMMITTED_WAIT: Duration = Duration::from_secs(3);
 
-/// The reason in the record of a run whose schedule was stopped, whichever error the stop has caused in its work.
-pub(super) const STOPPED: &str = "stopped";
-
 /// A run whose work has begun. Its caller, its time limit and its drop may each end it, so they share it.
 #[derive(Debug, Clone)]
 pub(super) struct Running {
@@ -177,7 +174,11 @@ impl Running {
             }
             // A cancelled write may have been repeated under another text.
             warn(run.name(), finished.warning.filter(|warning| !matches!(warning, Warning::RanTwice(_))));
-            write_record(run.name(), finished.record).await;
+            let recorded = match finished.unstored_loss {
+                Some(loss) => Box::pin(loss.record(finished.record)).await,
+                None => finished.record.write().await,
+            };
+            log_record(run.name(), recorded);
         });
     }
 
@@ -381,7 +382,11 @@ pub(super) fn warn(job: &LockName, warnings: impl IntoIterator<Item = Warning>) 
 
 /// Only logs a failure.
 pub(super) async fn write_record(job: &LockName, record: PendingRecord) {
-    match record.write().await {
+    log_record(job, record.write().await);
+}
+
+fn log_record(job: &LockName, recorded: Result<Vec<Warning>>) {
+    match recorded {
         Ok(warnings) => warn(job, warnings),
         Err(Error::Unsupported(_)) => {}
         Err(error) => {

@@ -252,6 +252,11 @@ impl RunSpec {
         matches!(self.settings.policy.role, Role::Try { .. })
     }
 
+    /// Returns the time of its firing as a record has it, if a scheduler has started the run.
+    pub(super) fn firing_at(&self) -> Option<String> {
+        if self.settings.has_scheduler() { utc(self.requested_at) } else { None }
+    }
+
     /// Returns whether a skip says nothing about the work, because a scheduler goes on standing by.
     pub fn is_provisional(&self) -> bool {
         self.settings.policy.role == Role::Try { is_last: false }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Either, select};
 use leasehold_core::{BootTime, Error, Marker, Owner, Result};
+use tokio_util::sync::CancellationToken;
 
 use super::record::{self, Circumstances, NewestAttempt, PendingRecord};
 use super::spec::RunSpec;
@@ -28,6 +29,8 @@ const MIN_INTERVAL: Duration = Duration::from_millis(25);
 const MAX_INTERVAL: Duration = Duration::from_secs(45);
 /// Limits the reads for a marker with a very short lifetime.
 const MIN_REREAD_INTERVAL: Duration = Duration::from_millis(250);
+/// How long an attempt waits for the record of the one before it.
+const MAX_RECORD_WAIT: Duration = Duration::from_secs(5);
 
 /// What a standby would do instead of trying its lock.
 #[derive(Debug, Clone, Copy)]
@@ -49,6 +52,8 @@ pub struct Standby {
     pub(crate) observations: Observations,
     /// The schedule to ask the store about, for a scheduler that was not up at the firing.
     schedule: Option<Box<OwnSchedules>>,
+    /// Set if the caller's previous attempt has lost its lease. It is cancelled once that attempt is recorded.
+    pub(super) previous_recorded: Option<CancellationToken>,
 }
 
 impl Standby {
@@ -61,7 +66,7 @@ impl Standby {
             ..Observations::default()
         };
         observations.marker.lifetime = spec.marker_lifetime;
-        Self { spec, observations, schedule: None }
+        Self { spec, observations, schedule: None, previous_recorded: None }
     }
 
     /// Reads the pauses and the marker, and returns why the job must not start.
@@ -85,7 +90,17 @@ impl Standby {
         if self.spec.is_scheduled() {
             return Ok(None);
         }
-        Box::pin(self.watch(client, ttl)).await.map(refusal_of)
+        let next = Box::pin(self.watch(client, ttl)).await?;
+        Box::pin(self.wait_for_previous_record(client)).await;
+        Ok(refusal_of(next))
+    }
+
+    /// The store is back, so the record of a [lost attempt](super::lost) takes only a moment. The next attempt waits for
+    /// it, because the record would be dropped if that attempt ended first.
+    async fn wait_for_previous_record(&mut self, client: &Leasehold) {
+        if let Some(recorded) = self.previous_recorded.take() {
+            drop(recorded.run_until_cancelled(client.client.sleep_while_open(MAX_RECORD_WAIT)).await);
+        }
     }
 
     /// Returns whether the run goes on standing by after this error of its acquire or start.

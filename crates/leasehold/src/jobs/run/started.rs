@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use leasehold_core::Result;
+use tokio_util::sync::CancellationToken;
 
 use super::record::{self, Circumstances, PendingRecord};
 use super::requested::Requested;
@@ -31,6 +32,8 @@ pub struct Started {
     pub(super) findings: Findings,
     /// A library's run that reaches its time limit is recorded while its work goes on.
     is_recorded: AtomicBool,
+    /// Cancelled once the run has ended, and has no [loss](super::lost) left to record.
+    pub(super) loss_recorded: CancellationToken,
 }
 
 /// What follows a run that has ended.
@@ -52,7 +55,12 @@ pub enum FollowUp {
 
 impl Started {
     pub(super) fn new(writes: Writes, findings: Findings) -> Self {
-        Self { writes, findings, is_recorded: AtomicBool::new(false) }
+        Self {
+            writes,
+            findings,
+            is_recorded: AtomicBool::new(false),
+            loss_recorded: CancellationToken::new(),
+        }
     }
 
     /// Returns what the run is for.
@@ -112,6 +120,9 @@ impl Started {
         let text = AttemptText { end: Some(end), ..attempt.clone() };
         standby.observations.previous = Some(PreviousAttempt { text, ended_at });
         standby.observations.has_failed = self.findings.has_caller_failed;
+        if end == AttemptEnd::Lost {
+            standby.previous_recorded = Some(self.loss_recorded.clone());
+        }
         FollowUp::Retry { run: Requested(Box::new(standby)), delay }
     }
 
@@ -135,6 +146,7 @@ impl Started {
         // A run that has lost its lease has had no release.
         self.writes.remove_work_marker(client).now_or_never();
         text.token = Some(runner.token.get());
+        text.firing_at = spec.firing_at();
         if let (Some(attempt), Some(end)) = (attempt, self.end()) {
             text = record::with_attempt(spec, text, attempt.count, end);
         }
