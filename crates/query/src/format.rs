@@ -42,6 +42,11 @@ pub fn utc_minutes(micros: u64) -> Option<String> {
     Timestamp::from_second(seconds).ok().map(|time| time.strftime("%Y-%m-%d %H:%MZ").to_string())
 }
 
+/// Parses a time such as `2025-06-03T16:10:05Z` or `2025-06-03T16:10Z` as wall-clock microseconds.
+pub fn parse_utc(text: &str) -> Option<u64> {
+    u64::try_from(text.parse::<Timestamp>().ok()?.as_microsecond()).ok()
+}
+
 /// Parses the date of an HTTP header, such as `Tue, 03 Jun 2025 16:10:00 GMT`, as wall-clock microseconds.
 pub fn parse_http_date(text: &str) -> Option<u64> {
     let time = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;

@@ -24,6 +24,8 @@ pub struct HistoryEntry {
     /// How long the run took, or has taken so far.
     ms: Option<u64>,
     outcome: RunOutcome,
+    /// Whether it has failed because it was told to stop, as in a deployment.
+    stopped: bool,
     /// Whether the holder is a `run --also` that is still waiting for another lock. Its command has not
     /// started.
     reserved: bool,
@@ -43,6 +45,8 @@ pub struct HistoryEntry {
     waited_ms: Option<u64>,
     /// The run's `--once` slot.
     slot: Option<String>,
+    /// The time of the firing that it was for. Null while it runs, and if no scheduler has started it.
+    firing_at: Option<Time>,
     /// Its number among the attempts at that slot. Null while it runs, and for a job without a standby or retries.
     attempt: Option<u32>,
     /// Whether it took over from a run that was stopped or killed, or had lost its lease.
@@ -75,6 +79,7 @@ impl HistoryEntry {
             host: run.host.clone(),
             ms: run.took.map(millis),
             outcome: run.outcome.clone(),
+            stopped: run.was_stopped(),
             reserved: run.waiting_for.is_some(),
             exit_code: run.code,
             signal: run.signal,
@@ -84,6 +89,7 @@ impl HistoryEntry {
             token: run.token.map(FencingToken),
             waited_ms: run.waited.map(millis),
             slot: run.slot.clone(),
+            firing_at: run.firing.and_then(Time::from_micros),
             attempt: run.attempt,
             takeover: run.is_takeover,
             broken_by: run.broken_by.clone(),

@@ -100,6 +100,8 @@ pub struct Run {
     pub token: Option<u64>,
     pub waited: Option<Duration>,
     pub slot: Option<String>,
+    /// The time of its firing in microseconds, if a scheduler has started it.
+    pub firing: Option<u64>,
     /// Its number among the attempts at that slot, if the job has a standby or retries.
     pub attempt: Option<u32>,
     /// Whether it took over from a run that was stopped or killed, or had lost its lease.
@@ -124,6 +126,12 @@ impl Run {
         self.outcome == RunOutcome::Ok
     }
 
+    /// Returns whether it has failed because it was told to stop, as in a deployment.
+    pub fn was_stopped(&self) -> bool {
+        let is_told = self.interrupted_by.is_some() || self.error.as_deref() == Some(RecordText::STOPPED);
+        self.outcome == RunOutcome::Failed && is_told
+    }
+
     fn is_unknown(&self) -> bool {
         self.outcome == RunOutcome::Unknown
     }
@@ -137,6 +145,10 @@ impl Run {
     pub fn outcome_text(&self) -> String {
         if let Some(other) = &self.waiting_for {
             return format!("reserved (waiting for {other})");
+        }
+        // Another error says more, as in `stopped 10 times`.
+        if self.was_stopped() && self.error.as_deref().is_none_or(|error| error == RecordText::STOPPED) {
+            return RecordText::STOPPED.to_owned();
         }
         if let (RunOutcome::Ok | RunOutcome::Failed, Some(error)) = (&self.outcome, &self.error) {
             return sanitize(&format!("{}: {error}", self.outcome));
@@ -159,8 +171,7 @@ impl Run {
     fn from_record(id: RecordId, record: &Record, text: &RecordText, now: u64) -> Self {
         let took = text.ms.map(Duration::from_millis);
         let age_at_start = record.age + took.unwrap_or_default();
-        let started = text.started_at.as_ref().and_then(|time| time.parse::<jiff::Timestamp>().ok());
-        let started = started.and_then(|time| u64::try_from(time.as_microsecond()).ok());
+        let started = text.started_at.as_deref().and_then(format::parse_utc);
         Self {
             id,
             age_at_start,
@@ -179,6 +190,7 @@ impl Run {
             token: text.token,
             waited: text.waited_ms.map(Duration::from_millis),
             slot: text.slot.clone(),
+            firing: text.firing_at.as_deref().and_then(format::parse_utc),
             attempt: text.attempt,
             is_takeover: text.takeover == Some(true),
             broken_by: None,
@@ -224,6 +236,7 @@ impl Run {
             token: entry.token.map(leasehold::Token::get),
             waited: None,
             slot: None,
+            firing: None,
             attempt: None,
             is_takeover: false,
             broken_by: None,
@@ -586,6 +599,11 @@ mod tests {
             |text: Value| runs(&[record(1, RecordKind::Run, &text, 5)], &[], 9_000_000)[0].outcome_text();
         assert_eq!(outcome_text(json!({"outcome": "failed", "exit_code": 3})), "exit 3");
         assert_eq!(outcome_text(json!({"outcome": "failed", "signal": 9})), "signal 9");
+        let stopped = json!({"outcome": "failed", "signal": 15, "interrupted_by": 15});
+        assert_eq!(outcome_text(stopped), "stopped");
+        assert_eq!(outcome_text(json!({"outcome": "failed", "error": "stopped"})), "stopped");
+        let too_often = json!({"outcome": "failed", "interrupted_by": 15, "error": "stopped 10 times"});
+        assert_eq!(outcome_text(too_often), "failed: stopped 10 times");
         assert_eq!(outcome_text(json!({"outcome": "at_most", "signal": 15})), "at-most (124)");
         assert_eq!(outcome_text(json!({"outcome": "ok", "error": "recovered"})), "ok: recovered");
         assert_eq!(outcome_text(json!({"outcome": "not_started"})), "not started");

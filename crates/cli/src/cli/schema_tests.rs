@@ -29,6 +29,7 @@ use crate::commands::pause::PauseOutput;
 use crate::commands::prune::PruneOutput;
 use crate::commands::resume::ResumeOutput;
 use crate::commands::run::dry_run::DryRunOutput;
+use crate::commands::status::StatusOutput;
 use crate::commands::torture::verdict::TortureOutput;
 use crate::commands::trigger::TriggerOutput;
 use crate::commands::watch::UntilOutput;
@@ -61,7 +62,7 @@ fn schemas() -> Vec<(&'static str, String)> {
         ("report.json", generate::<RunReport>("leasehold run --report")),
         ("resume.json", generate::<ResumeOutput>("leasehold resume --json")),
         ("run.json", generate::<DryRunOutput>("leasehold run --dry-run --json")),
-        ("status.json", generate::<LockStatus>("leasehold status --json")),
+        ("status.json", generate::<StatusOutput>("leasehold status --json")),
         ("torture.json", generate::<TortureOutput>("leasehold torture --json")),
         ("trigger.json", generate::<TriggerOutput>("leasehold trigger --json")),
         ("warning.json", generate::<WarningOutput>("Warnings under --json")),

@@ -27,9 +27,12 @@ use crate::output::table::{Shrink, fitted};
 pub(crate) const HISTORY_HELP: &str = "\
 Runs are listed newest first, as are the bars that show their durations. A store keeps 1000 records
 of a lock, and removes old skips first. Times come from the host on which each run happened.
+FIRING is the scheduled time that a run was for, if a scheduler has started it.
 
   unknown     seen running but left no record: its host died or was cut off, or it was a plain lock
   vanished    a standby found that it had died, and took over if an attempt was left
+  lost        its lease ended first, as in an outage of the store, so its work may be incomplete
+  stopped     it was told to stop, as in a deployment; a scheduler or a standby starts it again
   reserved    held by a `run --also` that is waiting for another lock; its command has not started
   skipped     no run started, for the reason shown; several skips in a row share one row
 
@@ -65,7 +68,12 @@ pub(crate) async fn history(args: HistoryArgs, global: &Global, printer: Printer
     } else {
         Vec::new()
     };
-    let past = runs::read(&client, &name).await.map_err(failure)?;
+    let mut past = runs::read(&client, &name).await.map_err(failure)?;
+    // The history is worth showing even if the list of jobs cannot be read.
+    let job = if printer.json { None } else { list::read_one(&client, &config, &name).await.ok().flatten() };
+    if let (Some(job), Some(run)) = (&job, past.runs.iter_mut().find(|run| run.is_running())) {
+        run.firing = running_firing(job);
+    }
     let shown = &past.runs[..past.runs.len().min(args.runs)];
     if printer.json && args.output {
         print(&kept.into_iter().map(|output| json::line(&RunOutput::new(&name, output))).collect::<String>());
@@ -76,8 +84,6 @@ pub(crate) async fn history(args: HistoryArgs, global: &Global, printer: Printer
         if let Some(ended) = breaks::last_ended_cooldown(&past.records) {
             print(&format!("{ended}\n"));
         }
-        // The history is worth showing even if the list of jobs cannot be read.
-        let job = list::read_one(&client, &config, &name).await.ok().flatten();
         print(&job.as_ref().map(|job| outlook(job, client.clock())).unwrap_or_default());
         let is_unknown = past.runs.is_empty() && past.records.is_empty() && kept.is_empty();
         let place = namespace::place(&format::store(&source.store), client.namespace());
@@ -96,6 +102,16 @@ pub(crate) async fn history(args: HistoryArgs, global: &Global, printer: Printer
     }
     connect::close(client, source.timeout, printer).await;
     Ok(exit::OK)
+}
+
+/// Returns the firing of the run in progress, which has no record yet. The slot of a cron expression is its firing.
+fn running_firing(job: &JobStatus) -> Option<u64> {
+    let (schedule, _) = job.firings()?;
+    let is_own_period = job.schedule.as_ref()?.spec.period() == schedule;
+    if !job.is_scheduled || !is_own_period || job.running.is_none() {
+        return None;
+    }
+    format::parse_utc(&job.last_attempt.as_ref()?.slot)
 }
 
 /// Says what no record shows: that a job is paused, or that nothing has tried to start it.
@@ -119,13 +135,14 @@ fn outputs(kept: &[KeptOutput]) -> String {
 }
 
 fn text(Past { runs, early_skips, records: _ }: &Past, shown: &[Run]) -> String {
-    let header = ["STARTED", "HOST", "TOOK", "OUTCOME", "TOKEN", "WAITED", "SKIPPED BY"];
+    let header = ["STARTED", "FIRING", "HOST", "TOOK", "OUTCOME", "TOKEN", "WAITED", "SKIPPED BY"];
     let dash = || "-".to_owned();
     let skip_row = |Skips { first, last, reason, hosts }: &Skips| {
         let since = utc_seconds(*first).filter(|_| last.saturating_sub(*first) >= 1_000_000);
         let since = since.map(|first| format!(" (since {first})")).unwrap_or_default();
         [
             utc_seconds(*last).unwrap_or_else(dash),
+            dash(),
             dash(),
             dash(),
             format!("skipped: {}", skips::describe(reason)),
@@ -138,6 +155,7 @@ fn text(Past { runs, early_skips, records: _ }: &Past, shown: &[Run]) -> String 
         let took = run.took.map_or_else(dash, humanize);
         [
             utc_seconds(run.started).unwrap_or_else(dash),
+            run.firing.and_then(utc_seconds).unwrap_or_else(dash),
             run.host.clone(),
             if run.is_running() { format!("{took}…") } else { took },
             run.attempt_text()
@@ -150,7 +168,13 @@ fn text(Past { runs, early_skips, records: _ }: &Past, shown: &[Run]) -> String 
     };
     let rows = shown.iter().flat_map(|run| run.later_skips.iter().rev().map(skip_row).chain([row(run)]));
     let early = early_skips.iter().rev().filter(|_| shown.len() == runs.len()).map(skip_row);
-    let steps = [Shrink::Below("SKIPPED BY", "skipped by "), Shrink::Hide("WAITED"), Shrink::Hide("TOKEN")];
+    let steps = [
+        Shrink::HideIfEmpty("FIRING"),
+        Shrink::Below("SKIPPED BY", "skipped by "),
+        Shrink::Hide("WAITED"),
+        Shrink::Hide("TOKEN"),
+        Shrink::Below("FIRING", "for the firing at "),
+    ];
     let mut text = fitted(header, rows.chain(early).collect(), &steps);
     for (run, left) in shown.iter().filter_map(|run| Some((run, run.leftovers.as_ref()?))) {
         let token = run.token.map_or_else(dash, |token| token.to_string());

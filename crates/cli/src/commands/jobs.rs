@@ -7,8 +7,9 @@ use std::str::FromStr;
 
 use clap::{Args, Subcommand};
 use leasehold::config::{Config, Pattern, StoreChoice};
-use leasehold::jobs::list::{Index, JobStatus};
-use leasehold::{Clock, Code, ConfigError};
+use leasehold::jobs::list::{Index, JobStatus, schedulers};
+use leasehold::jobs::schedule::{NameConflict, name_conflicts};
+use leasehold::{Clock, Code, ConfigError, Leasehold};
 use leasehold_query::jobs::{self, JobOutput};
 use leasehold_query::{format, json, patterns};
 
@@ -25,9 +26,12 @@ pub(crate) const JOBS_HELP: &str = "\
 A job is a name with a period or an overdue limit, or a ShedLock job. It stays in the list until it
 is retired. The list covers the default store and those that [[lock]] rules name.
 
-States: ok · new (no success yet) · LATE (a missed firing, or a whole period without a success)
-        FAILED (its last run) · retrying (another attempt is due or running)
-        OVERDUE (no success within its limit) · PAUSED
+States: ok · new (no success yet) · retrying (another attempt is due or running) · PAUSED
+        FAILED (no retry was left, and no success has followed) · OVERDUE (no success within its limit)
+        MISSED (a firing has not started, or a run hangs) · LATE (a whole period without a success)
+
+MISSED counts as late for --check and in JSON. Warnings name each crontab with --name that has no live
+scheduler, and each name that live crontabs give different commands. They do not change the exit code.
 
 Examples:
   leasehold jobs 'report:*'
@@ -101,6 +105,8 @@ struct Found {
     matching: Vec<JobStatus>,
     /// False if the namespace is known to have no job at all.
     has_any: bool,
+    /// What is wrong with the crontabs of those jobs.
+    warnings: Vec<String>,
 }
 
 /// Lists the matching jobs. A store that cannot be read fails the command, but does not hide the other stores' jobs.
@@ -118,9 +124,11 @@ pub(crate) async fn jobs(args: JobsArgs, global: &Global, printer: Printer) -> R
     let mut jobs = Vec::new();
     let mut failures = Vec::new();
     let mut empty_stores = Vec::new();
+    let mut crontab_warnings = Vec::new();
     for store in stores(&config, &patterns) {
         match read(&config, store, &patterns, check, printer).await {
-            Ok(Found { store, matching, has_any }) => {
+            Ok(Found { store, matching, has_any, warnings }) => {
+                crontab_warnings.extend(warnings);
                 if !has_any {
                     empty_stores.push(format::store(&store));
                 }
@@ -138,6 +146,9 @@ pub(crate) async fn jobs(args: JobsArgs, global: &Global, printer: Printer) -> R
         print(&jobs.iter().map(|(job, store)| json::line(&JobOutput::new(job, store))).collect::<String>());
     } else if printer.level >= 0 || !check {
         print(&table(&jobs));
+    }
+    for warning in &crontab_warnings {
+        printer.warn(format::sanitize(warning));
     }
     if let Some(last) = failures.pop() {
         failures.iter().for_each(|failure| printer.error(failure));
@@ -197,8 +208,24 @@ async fn read(
     {
         has_any = index.names().next().is_some();
     }
+    let warnings = crontab_warnings(&client, jobs.as_deref().unwrap_or_default()).await;
     connect::close(client, source.timeout, printer).await;
-    Ok(Found { store: source.store, matching: jobs.map_err(failure)?, has_any })
+    Ok(Found { store: source.store, matching: jobs.map_err(failure)?, has_any, warnings })
+}
+
+/// Warns of crontabs without a live scheduler, and of names that crontabs share. What cannot be read gives no warning.
+async fn crontab_warnings(client: &Leasehold, jobs: &[JobStatus]) -> Vec<String> {
+    if !jobs.iter().any(|job| job.is_scheduled) {
+        return Vec::new();
+    }
+    let (crontabs, conflicts) = tokio::join!(schedulers::read(client, jobs), name_conflicts(client));
+    let mut warnings: Vec<_> = crontabs.iter().filter_map(schedulers::Crontab::warning).collect();
+    for conflict in conflicts.unwrap_or_default() {
+        if jobs.iter().any(|job| job.name.as_str() == conflict.job) {
+            warnings.push(format!("{conflict}; {}", NameConflict::FIX));
+        }
+    }
+    warnings
 }
 
 fn table(jobs: &[(JobStatus, String)]) -> String {

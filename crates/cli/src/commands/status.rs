@@ -6,14 +6,18 @@ use std::time::Duration;
 use clap::Args;
 use leasehold::bindings::stopping;
 use leasehold::config::exact;
-use leasehold::jobs::{OnceSettings, list};
+use leasehold::jobs::OnceSettings;
+use leasehold::jobs::list::{self, JobStatus};
 use leasehold::{Clock, Entry, Leasehold, Snapshot};
 use leasehold_query::advice::{self, Advice};
 use leasehold_query::format::{self, hms, humanize, sanitize};
+use leasehold_query::jobs::{self, JobOutput};
 use leasehold_query::json;
 use leasehold_query::lock_status::LockStatus;
 use leasehold_query::view::{self, State, ledger_rows};
 use leasehold_query::{ledger, leftovers, reservation};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::context::connect::{self, NOTHING_SHOWN, Source, open_read_only};
 use crate::context::global::Global;
@@ -38,6 +42,15 @@ pub(crate) struct StatusArgs {
     pub(crate) name: OsString,
 }
 
+/// The status of one lock. Every key is always present, and unknown values are null.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct StatusOutput {
+    #[serde(flatten)]
+    lock: LockStatus,
+    /// The job with this name, as `jobs` prints it. Null for a plain lock, and if the list of jobs cannot be read.
+    job: Option<JobOutput>,
+}
+
 /// Runs `status`. Exits with 0 if the lock is taken, 1 if it is free, or 2 if it is paused.
 pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) -> Result<u8, Failure> {
     let name = settings::existing_name(&args.name, global.raw_name)?;
@@ -60,7 +73,11 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) 
         // With `-q`, the exit code is the only output.
     } else if printer.json {
         let status = LockStatus::new(&client, &snapshot, &ledger_state, once.as_ref(), waiting_for.is_some());
-        print(&json::line(&status.in_store(&source.store, source.reach)));
+        let job = list::read_one(&client, &config, &name).await.ok().flatten();
+        print(&json::line(&StatusOutput {
+            lock: status.in_store(&source.store, source.reach),
+            job: job.map(|job| JobOutput::new(&job, &source.store)),
+        }));
     } else {
         let job = list::read_one(&client, &config, &name).await;
         let job = job.map_err(|error| connect::failure(&error, NOTHING_SHOWN, false))?;
@@ -87,7 +104,7 @@ pub(crate) async fn status(args: StatusArgs, global: &Global, printer: Printer) 
         extra_rows.extend(ledger_rows::rows(&ledger_state, once.as_ref(), job.as_ref(), &clock));
         let advice = Advice::of(&advice::recent_success_durations(&client, &name).await);
         extra_rows.extend(advice.map(|advice| ("advice", advice.text())));
-        print(&format!("{}\n", details(&client, &source, &snapshot, state, extra_rows, took)));
+        print(&format!("{}\n", details(&client, &source, &snapshot, state, job.as_ref(), extra_rows, took)));
     }
     let code = match state {
         _ if state.is_free() => exit::FREE,
@@ -103,6 +120,7 @@ fn details(
     source: &Source,
     snapshot: &Snapshot,
     state: State,
+    job: Option<&JobStatus>,
     extra_rows: Vec<(&'static str, String)>,
     took: Duration,
 ) -> String {
@@ -111,7 +129,7 @@ fn details(
     if let Some((token, entry)) = snapshot.holders.first().and_then(|entry| Some((entry.token?, entry))) {
         text.push_str(&format!("   token {token}   {}", humanize(entry.age)));
     }
-    let mut rows: Vec<(&str, String)> = Vec::new();
+    let mut rows = job.map(jobs::status_rows).unwrap_or_default();
     for entry in &snapshot.holders {
         if view::is_foreign(entry) {
             rows.extend(foreign_rows(entry));

@@ -15,6 +15,8 @@ const GAP: &str = "  ";
 pub(crate) enum Shrink {
     /// Leaves out the column with this title.
     Hide(&'static str),
+    /// Leaves out the column with this title if it has no values, however wide the terminal is.
+    HideIfEmpty(&'static str),
     /// Moves the cells of the column with this title below their rows, after this label.
     Below(&'static str, &'static str),
 }
@@ -35,7 +37,7 @@ pub(crate) fn columns<const N: usize>(header: [&str; N], rows: Vec<[String; N]>)
 pub(crate) fn fitted<const N: usize>(header: [&str; N], rows: Vec<[String; N]>, steps: &[Shrink]) -> String {
     match rustix::termios::tcgetwinsize(std::io::stdout()) {
         Ok(size) if size.ws_col > 0 => within(size.ws_col.into(), header, rows, steps),
-        _ => columns(header, rows),
+        _ => within(usize::MAX, header, rows, steps),
     }
 }
 
@@ -56,12 +58,17 @@ fn within<const N: usize>(
     }
     let mut below = Vec::new();
     for step in steps {
-        let width: usize = shown.iter().map(|column| column.width + GAP.len()).sum();
-        if width.saturating_sub(GAP.len()) <= limit {
-            break;
-        }
-        let (Shrink::Hide(title) | Shrink::Below(title, _)) = *step;
+        let (Shrink::Hide(title) | Shrink::HideIfEmpty(title) | Shrink::Below(title, _)) = *step;
         let Some(position) = shown.iter().position(|column| column.title == title) else { continue };
+        let is_needed = if let Shrink::HideIfEmpty(_) = step {
+            !rows.iter().any(|row| has_value(&row[shown[position].index]))
+        } else {
+            let width: usize = shown.iter().map(|column| column.width + GAP.len()).sum();
+            width.saturating_sub(GAP.len()) > limit
+        };
+        if !is_needed {
+            continue;
+        }
         let column = shown.remove(position);
         if let Shrink::Below(_, label) = *step {
             below.push((column.index, label));
@@ -72,12 +79,16 @@ fn within<const N: usize>(
         text.push_str(&line(&shown, row));
         for (index, label) in &below {
             let cell = &row[*index];
-            if !cell.is_empty() && cell != "-" {
+            if has_value(cell) {
                 text.push_str(&wrapped(&format!("{label}{cell}"), limit));
             }
         }
     }
     text
+}
+
+fn has_value(cell: &str) -> bool {
+    !cell.is_empty() && cell != "-"
 }
 
 fn line(columns: &[Column<'_>], row: &[String]) -> String {

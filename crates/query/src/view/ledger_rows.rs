@@ -48,10 +48,6 @@ pub fn rows(
         };
         rows.push(("last ok", format!("ended {} ago on {}{skips}", humanize(success.ago), success.host)));
     }
-    let due = job
-        .filter(|job| job.is_late() && !job.is_overdue())
-        .and_then(|job| utc_seconds(job.due_since().or(job.next_due)?));
-    rows.extend(due.map(|due| ("late", format!("due since {due}"))));
     rows.extend(job.and_then(jobs::describe_overdue).map(|text| ("overdue", text)));
     rows
 }
