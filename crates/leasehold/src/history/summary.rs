@@ -80,6 +80,10 @@ pub struct EndedRun {
     pub reason: Option<String>,
     /// The time after its end within which another attempt should start, if it failed and one is left.
     pub retry_within: Option<Duration>,
+    /// The key of its slot, if that is known.
+    pub slot: Option<String>,
+    /// Its fencing token, if that is known.
+    pub token: Option<u64>,
 }
 
 impl EndedRun {
@@ -100,8 +104,15 @@ impl EndedRun {
             (Some(Outcome::Failed), _, _, Some(signal)) => Some(format!("signal {signal}")),
             (Some(outcome), ..) => Some(outcome.text()),
         };
-        let retry_within = text.retry_within_ms.map(Duration::from_millis);
-        Self { ago, host: text.host().to_owned(), ms: text.ms.unwrap_or(0), reason, retry_within }
+        Self {
+            ago,
+            host: text.host().to_owned(),
+            ms: text.ms.unwrap_or(0),
+            reason,
+            retry_within: text.retry_within_ms.map(Duration::from_millis),
+            slot: text.slot.clone(),
+            token: text.token,
+        }
     }
 
     /// Returns how long ago it started.
@@ -258,6 +269,11 @@ impl History {
         let mut success_ms = self.success_ms.clone();
         success_ms.sort_unstable();
         success_ms.get(success_ms.len().saturating_sub(1) / 2).copied().map(Duration::from_millis)
+    }
+
+    /// Returns the longest duration of the last successful runs.
+    pub(crate) fn longest_duration(&self) -> Option<Duration> {
+        self.success_ms.iter().max().copied().map(Duration::from_millis)
     }
 
     /// Returns the time since the last successful run, or since the first record if there was none.

@@ -18,4 +18,5 @@ pub(crate) mod observations;
 pub(crate) mod overdue;
 pub(crate) mod scheduler;
 pub(crate) mod settle;
+pub(crate) mod skew;
 pub(crate) mod timetable;

@@ -4,6 +4,7 @@ use leasehold_core::{Error, LockName, Result};
 
 use super::facts::attempts::SlotHistory;
 use super::facts::definition::Definition;
+use super::facts::entry::notes::Note;
 use super::facts::retry::unless_denied;
 use super::facts::{entry, marker, requests, schedules};
 use super::run::spec::RunSpec;
@@ -50,6 +51,9 @@ async fn forget_slot(
     if is_scheduled && !forgotten.was_done && !forgotten.had_attempts {
         // The firing may have run under the schedule from before an edit.
         forgotten = remove(client, job, &slot.clone().of_any_task()).await?;
+    }
+    if (forgotten.was_done || forgotten.had_attempts) && slot.constant_key().is_none() {
+        Note::Forgotten { slot: slot.key().to_owned() }.write(client, job, slot.keep()).await;
     }
     if is_scheduled {
         // Last, so that a scheduler that reads it finds the slot untouched.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::skew::Skew;
 use super::timetable::Timetable;
 use crate::config::period::{Period, timestamp};
 use crate::history::{History, micros};
@@ -11,7 +12,8 @@ use crate::jobs::settings::OnceSettings;
 /// A runner's clock may be this far ahead. A period that was run earlier than that has not had its run.
 pub(crate) const MAX_EARLY_RUN: Duration = Duration::from_secs(300);
 
-/// Returns when a job is overdue unless it succeeds. Its history is as of the wall-clock time `now`.
+/// Returns when a job is overdue unless it succeeds. Its history is as of the wall-clock time `now`, and its last success
+/// ended at `succeeded_at` by the clock of its own host.
 ///
 /// That is its limit after the last success, unless its cron expression does not fire in all that time, as at night or
 /// on a weekend. It then gets as long after its next firing as it usually does. So it does after a pause, or its whole
@@ -22,12 +24,17 @@ pub(crate) fn overdue_at(
     timetable: Option<&Timetable>,
     limit: Duration,
     history: &History,
+    succeeded_at: Option<u64>,
     excuses: &Excuses,
     now: u64,
 ) -> u64 {
     let last = now.saturating_sub(micros(history.since_last_success().unwrap_or_default()));
-    if let Some(due) = timetable.and_then(|timetable| after_grace(timetable, limit, history, excuses, last)) {
-        return due;
+    let skew = Skew::between(succeeded_at, last);
+    let last_by_host = skew.by_host(last);
+    if let Some(due) =
+        timetable.and_then(|timetable| after_grace(timetable, limit, history, excuses, last_by_host))
+    {
+        return skew.deadline(due);
     }
     let cron = timetable.filter(|timetable| matches!(timetable.once.spec.period(), Period::Cron(_)));
     // The time until the next firing, and what the limit leaves after a usual interval.
@@ -35,15 +42,17 @@ pub(crate) fn overdue_at(
         let until_next = Duration::from_micros(cron?.next_start(from)?.saturating_sub(from));
         Some((until_next, limit.checked_sub(cron?.usual_interval(from)?)?))
     };
-    let allowed = match by_cron(last) {
-        Some((until_next, slack)) if until_next >= limit => until_next.saturating_add(slack),
-        _ => limit,
+    let due = match by_cron(last_by_host) {
+        Some((until_next, slack)) if until_next >= limit => {
+            skew.deadline(last_by_host.saturating_add(micros(until_next.saturating_add(slack))))
+        }
+        _ => last.saturating_add(micros(limit)),
     };
     // The limit counts from the end of a run to the end of the next.
     let took = Duration::from_millis(history.ok.as_ref().map_or(0, |run| run.ms));
-    excuses.extend(last.saturating_add(micros(allowed)), |resumed| {
+    excuses.extend(due, |resumed| {
         let allowed = by_cron(resumed).map_or(limit, |(until_next, slack)| until_next.saturating_add(slack));
-        Some(resumed.saturating_add(micros(allowed.saturating_add(took))))
+        Some(skew.deadline(resumed.saturating_add(micros(allowed.saturating_add(took)))))
     })
 }
 

@@ -41,9 +41,19 @@ pub(crate) struct Definition {
     /// The schedule and the zone of its scheduler, unless they are those of the period. Only a scheduler states them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) firings: Option<(String, String)>,
+    /// Whether a scheduler starts it at each of these firings, or else at the start of each period. That is not so if several
+    /// lines start one period. `None` until a scheduler of this version has said so.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) has_exact_firings: Option<bool>,
+    /// The `--name` of the crontab that has its line.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) crontab: Option<String>,
     /// Where its scheduler has read it, such as `crontab line 12`. Never its command, which may hold a secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) origin: Option<String>,
+    /// Whether its crontab has dropped its line, and only its overdue limit keeps it listed. The next run or scheduler clears that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_line_removed: bool,
     /// When a scheduler changed the period, by its wall clock, if no work was due then. No earlier firing is expected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) edited_at_ms: Option<u64>,
@@ -137,11 +147,13 @@ impl Definition {
         let keeps_period = self.keeps_period_of(old);
         self.overdue_ms = self.overdue_ms.or(if keeps_period { old.overdue_ms } else { Some(0) });
         self.is_scheduled |= old.is_scheduled && keeps_period;
-        self.firings = old.firings.clone().filter(|_| keeps_period);
         if keeps_period {
+            self.firings.clone_from(&old.firings);
+            self.has_exact_firings = old.has_exact_firings;
             self.edited_at_ms = old.edited_at_ms;
         }
         self.origin = self.origin.or_else(|| old.origin.clone());
+        self.crontab = self.crontab.or_else(|| old.crontab.clone());
         self.other_tz = old.tz.clone().filter(|_| !old.is_inferred && self.fires_apart_from(old));
         self
     }
@@ -163,6 +175,13 @@ impl Definition {
             Some(spec.slot(COMPARED_AT, &Zone::default()))
         };
         self.period == old.period || old.period.is_none() || are_same(slot(self), slot(old))
+    }
+
+    /// Returns whether schedulers start both at the same times.
+    pub(super) fn has_firings_of(&self, other: &Self) -> bool {
+        self.is_scheduled
+            && other.is_scheduled
+            && (&self.period, &self.tz, &self.firings) == (&other.period, &other.tz, &other.firings)
     }
 
     /// Returns whether it has this period, however that is spelt.

@@ -2,20 +2,50 @@
 //!
 //! A reader derives this from the schedule and the locks, so it needs no record of the firings that were replaced or skipped.
 
+use std::time::Duration;
+
 use leasehold_core::{Entry, LockName, Result, Snapshot};
 
-use super::status::{Blocker, JobStatus};
+use super::status::JobStatus;
 use crate::client::Leasehold;
 use crate::history::micros;
 use crate::jobs::decide::next::GRACE;
 use crate::jobs::facts::listing;
 use crate::namespace::strip_namespace;
 
+/// How long a firing may stay without a start before it is missed.
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(600);
+/// A job's locks are read once its firing is this late. A monitor must know the holder before the next minute's firing starts.
+pub(super) const LOOK_AFTER: Duration = Duration::from_secs(20);
+
+/// A holder that keeps a firing from starting.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Blocker {
+    /// The first firing that it has blocked, in wall-clock microseconds.
+    pub firing: u64,
+    /// The lock that it holds, without the namespace.
+    pub lock: LockName,
+    /// Its host.
+    pub host: String,
+    /// For how long it has held the lock.
+    pub held: Duration,
+}
+
+impl Blocker {
+    /// Returns whether the job has waited too long. A job that always outlasts its period is not hung, so the holder must
+    /// also have taken twice as long as the last success.
+    pub(super) fn is_too_slow_for(&self, job: &JobStatus) -> bool {
+        let usual = Duration::from_millis(job.last_success.as_ref().map_or(0, |run| run.ms));
+        self.firing.saturating_add(micros(MAX_WAIT)) <= job.at && self.held >= usual.saturating_mul(2)
+    }
+}
+
 /// Reads the locks of the jobs whose firing should have started by now, and gives each job its oldest blocker.
 pub(super) async fn find(client: &Leasehold, jobs: &mut [JobStatus]) -> Result<()> {
     let mut wanted = Vec::new();
     for (index, job) in jobs.iter().enumerate() {
-        let is_waiting = job.unstarted.is_some_and(|firing| firing.saturating_add(micros(GRACE)) <= job.at);
+        let is_waiting =
+            job.expected.as_ref().is_some_and(|it| it.unstarted.saturating_add(micros(LOOK_AFTER)) <= job.at);
         if is_waiting && !job.is_paused() {
             wanted.push((index, job.name.clone()));
             wanted.extend(job.also.iter().filter_map(|full| Some((index, short_name(client, full)?))));
@@ -47,6 +77,6 @@ fn blocker(job: &JobStatus, lock: LockName, snapshot: &Snapshot) -> Option<Block
     let holder = if job.overlaps { holders.min_by_key(age)? } else { holders.max_by_key(age)? };
     // Another job with the same firing gets the lock a moment after that firing.
     let since = job.time_of(holder.age.saturating_add(GRACE));
-    let firing = job.timetable.as_ref()?.next_firing(since)?.max(job.unstarted?);
+    let firing = job.timetable.as_ref()?.next_firing(since)?.max(job.expected.as_ref()?.unstarted);
     Some(Blocker { firing, lock, host: holder.owner.host.clone(), held: holder.age })
 }

@@ -1,18 +1,26 @@
-//! Decides whether a job is healthy.
+//! Decides whether a job is healthy. [`failed`] and [`missed`] have the rules for those two states.
+
+mod failed;
+mod missed;
 
 use std::time::Duration;
 
 use leasehold_core::{LockName, Marker};
 
+pub use self::failed::FailedFiring;
+use self::missed::Expected;
+pub use self::missed::{Miss, PassedOver};
+use super::blocked::Blocker;
+use super::hung::HungRun;
 use crate::config::LockSettings;
 use crate::config::period::{Period, Zone, format_in, timestamp};
 use crate::history::{EndedRun, History, PastSkip, micros};
 use crate::jobs::decide::limits::START_ALLOWANCE;
-use crate::jobs::decide::next::GRACE;
 use crate::jobs::decide::overdue::{self, MAX_EARLY_RUN};
+use crate::jobs::decide::skew::Skew;
 use crate::jobs::decide::timetable::Timetable;
 use crate::jobs::facts::definition::Definition;
-use crate::jobs::facts::entry::Entry;
+use crate::jobs::facts::entry::{Entry, FailedFirings};
 use crate::jobs::facts::pauses;
 use crate::jobs::facts::pauses::past::{Excuses, PastPauses};
 use crate::jobs::settings::OnceSettings;
@@ -26,30 +34,6 @@ pub(super) const AGE_TOLERANCE: Duration = Duration::from_secs(2);
 const SCHEDULER_SILENCE: Duration = Duration::from_secs(3 * 3600);
 /// How long a result may take to follow its release.
 pub(super) const RESULT_DELAY: Duration = Duration::from_secs(5);
-/// How long a firing may be blocked before it is missed.
-const MAX_WAIT: Duration = Duration::from_secs(600);
-
-/// A holder that keeps a firing from starting.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Blocker {
-    /// The first firing that it has blocked, in wall-clock microseconds.
-    pub firing: u64,
-    /// The lock that it holds, without the namespace.
-    pub lock: LockName,
-    /// Its host.
-    pub host: String,
-    /// For how long it has held the lock.
-    pub held: Duration,
-}
-
-impl Blocker {
-    /// Returns whether the job has waited too long. A job that always outlasts its period is not hung, so the holder must
-    /// also have taken twice as long as the last success.
-    fn is_too_slow_for(&self, job: &JobStatus) -> bool {
-        let usual = Duration::from_millis(job.last_success.as_ref().map_or(0, |run| run.ms));
-        self.firing.saturating_add(micros(MAX_WAIT)) <= job.at && self.held >= usual.saturating_mul(2)
-    }
-}
 
 /// The worst that is true of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,9 +42,9 @@ pub enum JobState {
     Paused,
     /// It has not succeeded within its limit.
     Overdue,
-    /// Its last run failed, and no other attempt is due or running.
+    /// A firing has ended without a success, and none has succeeded since.
     Failed,
-    /// A whole period has passed without a success, or a scheduler has missed its firing.
+    /// A whole period has passed without a success, a scheduler has missed its firing, or a run hangs.
     Late,
     /// It has never succeeded, and is none of the above.
     New,
@@ -114,12 +98,22 @@ pub struct JobStatus {
     pub is_scheduled: bool,
     /// Where its scheduler has read it, such as `crontab line 12`.
     pub origin: Option<String>,
+    /// The `--name` of the crontab that has its line.
+    pub crontab: Option<String>,
+    /// Whether that crontab has dropped its line, and only its overdue limit keeps it listed.
+    pub is_line_removed: bool,
+    /// The namespace in which it runs, if its entry says so.
+    pub(super) namespace: Option<String>,
     /// Whether its runs may overlap.
     pub(super) overlaps: bool,
     /// The full names of its other locks.
     pub(super) also: Vec<String>,
-    /// The first firing that its schedulers have yet to start.
-    pub(super) unstarted: Option<u64>,
+    /// What its schedulers have yet to start.
+    pub(super) expected: Option<Expected>,
+    /// The last firing that a reader which repeats its reads has found passed over.
+    passed_over: Option<PassedOver>,
+    /// A run that has lasted too long, even if the job is paused.
+    pub(super) hung: Option<HungRun>,
     /// The holder of one of its locks. It is looked up only if that firing should have started.
     pub(super) blocker: Option<Blocker>,
     /// When a reader that repeats its reads last found that a run or a blocker had gone.
@@ -148,7 +142,11 @@ pub struct JobStatus {
     pub last_success: Option<EndedRun>,
     /// The last failed run.
     pub last_failure: Option<EndedRun>,
-    /// The period of that run, if it is another one under the same name, which has not succeeded since.
+    /// The latest series of failed firings, unless an older version has stored the last failure.
+    failed_firings: Option<FailedFirings>,
+    /// Until when the retry of the last failure may start. `None` if it has none, or if the next firing comes first.
+    retry_until: Option<u64>,
+    /// The period of the last failure, if it is another one under the same name, which has not succeeded since.
     pub failed_sibling: Option<String>,
     /// The number of skips since the last success.
     pub skips: u64,
@@ -158,11 +156,15 @@ pub struct JobStatus {
     skipped_slot: Option<String>,
     /// When it was last recorded that nobody will do a firing's work.
     missed_at: Option<u64>,
-    /// When a scheduler last showed that it has the job.
-    active_at: u64,
     /// When the first period without a success begins, or began. A job that has run without ever succeeding is due
-    /// since it was first known.
+    /// since it was first known. After `forget`, the current period is due again.
     pub next_due: Option<u64>,
+    /// The same without `forget`, which raises no alert.
+    unmet_from: Option<u64>,
+    /// Whether `forget` has made the period of the last run due again.
+    is_forgotten: bool,
+    /// How the clock of the last success's host differs from the reader's.
+    skew: Skew,
     /// When the first whole period without a success ends.
     pub late_at: Option<u64>,
     /// When it is overdue unless it succeeds.
@@ -202,14 +204,18 @@ impl JobStatus {
         // The periods that pass during an overlapping run have runs of their own.
         let covered_until = |run: &EndedRun| if definition.overlaps { run.ago } else { run.started_ago() };
         let counted_from = before(history.ok.as_ref().map_or(first_seen, covered_until));
-        let next_due = next_start(definition.due_after(counted_from));
+        let skew = history.ok.as_ref().map(|ok| Skew::between(entry.succeeded_at, before(ok.ago)));
+        let skew = skew.unwrap_or_default();
+        let first_due = next_start(definition.due_after(skew.by_host(counted_from)));
         let excuses = if definition.ignores_pauses {
             Excuses::default()
         } else {
             past_pauses.excuses(name.as_str(), history, at)
         };
         let overdue_at = |excuses: &Excuses| {
-            overdue_limit.map(|limit| overdue::overdue_at(timetable.as_ref(), limit, history, excuses, at))
+            overdue_limit.map(|limit| {
+                overdue::overdue_at(timetable.as_ref(), limit, history, entry.succeeded_at, excuses, at)
+            })
         };
         let after_whole_period = |resumed: u64| next_start(resumed).and_then(first_end);
         let starts = [&history.ok, &history.failed]
@@ -219,10 +225,10 @@ impl JobStatus {
         let last_start = starts.chain(entry.started.clone()).min();
         let is_newest = |skip: &PastSkip| last_start.as_ref().is_none_or(|(ago, _)| skip.ago <= *ago);
         let last_skip = history.last_skip.clone().filter(is_newest);
-        let ends = [&history.ok, &history.failed].into_iter().flatten().map(|run| run.ago);
-        let active_ago =
-            ends.chain(last_start.iter().map(|(ago, _)| *ago)).fold(entry.defined, Duration::min);
         let is_due_already = schedule.is_some() && history.ok.is_none() && last_start.is_some();
+        let next_due = if is_due_already { Some(counted_from) } else { first_due };
+        let late_at =
+            first_due.and_then(first_end).map(|late| skew.deadline(excuses.extend(late, after_whole_period)));
         let day = |before| Day {
             succeeded: entry.good_days.has(at, before),
             failed: entry.bad_days.has(at, before),
@@ -232,9 +238,14 @@ impl JobStatus {
             at,
             is_scheduled: definition.is_scheduled,
             origin: definition.origin.clone(),
+            crontab: definition.crontab.clone(),
+            is_line_removed: definition.is_line_removed,
+            namespace: entry.namespace.clone(),
             overlaps: definition.overlaps,
             also: history.also.clone(),
-            unstarted: None,
+            expected: None,
+            passed_over: None,
+            hung: None,
             blocker: None,
             released_at: None,
             other_zone: other_zone(entry, definition, at),
@@ -249,14 +260,18 @@ impl JobStatus {
             storage: Storage::Stored,
             last_success: history.ok.clone(),
             last_failure: history.failed.clone(),
+            failed_firings: entry.failed_firings.clone(),
+            retry_until: None,
             failed_sibling: None,
             skips: history.skips,
             last_skip,
             skipped_slot: history.skipped_slot.clone(),
             missed_at: history.missed_ago.map(before),
-            active_at: before(active_ago),
-            next_due: if is_due_already { Some(counted_from) } else { next_due },
-            late_at: next_due.and_then(first_end).map(|late| excuses.extend(late, after_whole_period)),
+            next_due,
+            unmet_from: next_due,
+            is_forgotten: false,
+            skew,
+            late_at,
             overdue_at: overdue_at(&excuses),
             unexcused_at: overdue_at(&Excuses::default()),
             pause: None,
@@ -265,27 +280,28 @@ impl JobStatus {
             schedule,
             timetable,
         };
+        job.expected = Expected::of(&job, (entry, definition), &excuses);
+        job.retry_until = job.retry_deadline(entry, &excuses);
         if entry.sibling_failed.is_some() && !job.has_failed() {
             job.last_failure.clone_from(&entry.sibling_failed);
             job.failed_sibling.clone_from(&entry.sibling_period);
+            job.retry_until = job.retry_deadline(entry, &excuses);
         }
-        job.unstarted = job.first_unstarted(entry.defined, &excuses);
         job
     }
 
-    /// Returns a scheduler's first firing since the last start, unless a pause has skipped it. The schedule is known to have
-    /// been in force for the time `defined`.
-    fn first_unstarted(&self, defined: Duration, excuses: &Excuses) -> Option<u64> {
-        let timetable = self.timetable.as_ref().filter(|timetable| timetable.is_scheduled())?;
-        let mut firing = timetable.next_firing(self.time_of(defined))?;
-        if let Some((ago, _)) = &self.last_start {
-            firing = firing.max(timetable.next_start(self.time_of(*ago))?);
-        }
-        // A host whose clock is ahead seems to start a run before its firing.
-        if self.started_slot.as_deref() == Some(timetable.once.slot(firing).key()) {
-            firing = timetable.next_start(firing)?;
-        }
-        Some(excuses.extend(firing, |resumed| timetable.next_firing(resumed)))
+    /// Returns a job of which nothing is known but its name.
+    pub(super) fn empty(name: LockName, at: u64) -> Self {
+        let stored = (&Entry::default(), &Definition::default());
+        let job = Self::new(
+            name,
+            stored,
+            &History::default(),
+            &LockSettings::default(),
+            &PastPauses::default(),
+            at,
+        );
+        Self { storage: Storage::Absent, ..job }
     }
 
     /// Notes whether its lock was released since an earlier read. A run's result and the next start follow a release only
@@ -300,15 +316,22 @@ impl JobStatus {
         self.released_at.is_some_and(|released| self.at.abs_diff(released) < micros(time))
     }
 
-    /// Returns whether one holder explains all the firings that have not started.
-    fn is_waiting_for_lock(&self) -> bool {
-        self.blocker.as_ref().is_some_and(|blocker| Some(blocker.firing) == self.unstarted)
+    /// Returns the first firing for a later period than that of a run, which has started this long `ago` for this `slot`.
+    fn firing_after(&self, ago: Duration, slot: Option<&str>, skew: Skew) -> Option<u64> {
+        let timetable = self.timetable.as_ref()?;
+        let firing = timetable.next_start(skew.by_host(self.time_of(ago)))?;
+        // An older version stores no clock. If that is ahead, the run seems to have started before its firing.
+        if slot == Some(timetable.once.slot(firing).key()) {
+            timetable.next_start(firing)
+        } else {
+            Some(firing)
+        }
     }
 
-    /// Returns the holder that has blocked a firing for so long that the job [has missed](Self::has_missed) it.
-    #[must_use]
-    pub fn blocked_by(&self) -> Option<&Blocker> {
-        self.blocker.as_ref().filter(|blocker| blocker.is_too_slow_for(self))
+    /// Returns how the clock of the host that has started the last run differs from the reader's.
+    fn skew_of_start(&self, entry: &Entry) -> Skew {
+        let Some((ago, _)) = &entry.started else { return Skew::default() };
+        Skew::between(entry.started_at, self.time_of(*ago))
     }
 
     /// Returns the schedule and the zone by which it fires, unless it may start at any time of its period.
@@ -343,8 +366,26 @@ impl JobStatus {
         let marker = schedule.spec.slot(due, &schedule.zone).find(done, self.at);
         if marker.is_some_and(|marker| !markers::is_from_start(marker) || !self.has_failed()) {
             self.next_due = timetable.next_period(due);
+            self.unmet_from = self.next_due;
             self.late_at = self.late_at.max(self.next_due.and_then(|due| timetable.next_period(due)));
         }
+    }
+
+    /// Makes the period of the last run due again, if `forget` has been used on it since, and it has not ended.
+    pub(super) fn reopen_forgotten_period(&mut self, entry: &Entry) {
+        let (Some((forgotten_ago, key)), Some((started_ago, _)), Some(timetable)) =
+            (&entry.forgotten, &self.last_start, &self.timetable)
+        else {
+            return;
+        };
+        let skew = self.skew_of_start(entry);
+        let slot = timetable.once.slot(skew.by_host(self.time_of(*started_ago)));
+        let has_ended = self.firing_after(*started_ago, Some(key), skew).is_none_or(|next| next <= self.at);
+        if forgotten_ago > started_ago || slot.key() != key || has_ended {
+            return;
+        }
+        self.is_forgotten = true;
+        self.next_due = self.next_due.min(slot.start_micros()).or(self.next_due);
     }
 
     /// Adds the one of the current pauses that applies.
@@ -381,46 +422,27 @@ impl JobStatus {
         self.late_at.is_some_and(|late| late.max(self.overdue_at.unwrap_or(0)) < self.at)
     }
 
-    /// Returns whether its schedulers have left a firing's work undone without a failure: one has recorded that, none has
-    /// started it for a whole period, or it is [blocked](Self::blocked_by). A job without a scheduler may not be meant to run
-    /// in every period.
-    #[must_use]
-    pub fn has_missed(&self) -> bool {
-        let Some(timetable) = self.timetable.as_ref().filter(|it| it.is_scheduled()) else { return false };
-        if self.blocked_by().is_some() {
-            return true;
-        }
-        let has_excuse = self.is_waiting_for_lock() || self.was_released_within(GRACE);
-        let is_abandoned = || {
-            let start = timetable.next_start(self.active_at)?;
-            let end = timetable.period_end(start)?.max(start.saturating_add(micros(GRACE)));
-            Some(end < self.at && self.lacks_period())
-        };
-        !self.is_paused()
-            && self.running.is_none()
-            && self.unresolved_failure().is_none()
-            && (self.has_recorded_miss() || (!has_excuse && is_abandoned() == Some(true)))
-    }
-
-    /// Returns whether a scheduler has recorded that nobody will do the work of a firing since the last success.
-    #[must_use]
-    pub fn has_recorded_miss(&self) -> bool {
-        self.missed_at.zip(self.next_due).is_some_and(|(missed, due)| missed >= due)
-    }
-
     /// Returns when its next attempt is due, or else when its schedule or cron expression starts it next. Returns `None` for a
     /// job that may start at any time of its period.
     #[must_use]
     pub fn next_start(&self) -> Option<u64> {
-        if let Some(failed) = self.unresolved_failure().filter(|_| self.is_retrying() && !self.is_running) {
+        if self.is_forgotten && self.is_scheduled && !self.is_paused() {
+            return Some(self.at);
+        }
+        if let Some(failed) = self.unresolved_failure()
+            && self.is_retrying()
+            && !self.is_running
+        {
             let delay = failed.retry_within?.saturating_sub(START_ALLOWANCE);
             return Some(self.time_of(failed.ago).saturating_add(micros(delay)));
         }
         let timetable = self.timetable.as_ref().filter(|timetable| timetable.is_timed())?;
         let due = self.next_due?;
         let tried = self.last_start.as_ref().and_then(|(ago, _)| timetable.period_end(self.time_of(*ago)));
-        let pause_end = self.pause.as_ref().filter(|_| self.is_paused()).map(|pause| micros(pause.lasting));
-        let from = self.at.saturating_add(pause_end.unwrap_or(0));
+        let from = match &self.pause {
+            Some(pause) if self.is_paused() => self.at.saturating_add(micros(pause.lasting)),
+            _ => self.at,
+        };
         // A job that has never run need not wait for a new period.
         let first = tried.and_then(|end| timetable.first_start(end.max(due)));
         timetable.next_firing(from).max(first)
@@ -465,34 +487,6 @@ impl JobStatus {
     /// one that is due, even if an older version has stored no slot for it.
     fn is_start_of_last_success(&self, ago: Duration) -> bool {
         self.last_success.as_ref().is_some_and(|ok| ok.ago <= ago && ok.started_ago() < ago + AGE_TOLERANCE)
-    }
-
-    /// Returns whether its last run failed, and no other attempt is due or running.
-    #[must_use]
-    pub fn has_failed(&self) -> bool {
-        self.unresolved_failure().is_some() && !self.is_retrying()
-    }
-
-    /// Returns whether its last run failed, and another attempt is due or running.
-    #[must_use]
-    pub fn is_retrying(&self) -> bool {
-        let is_running = self.is_running || self.was_released_within(RESULT_DELAY);
-        let is_followed =
-            |failed: &EndedRun| failed.retry_within.is_some_and(|time| is_running || failed.ago < time);
-        self.unresolved_failure().is_some_and(is_followed)
-    }
-
-    fn unresolved_failure(&self) -> Option<&EndedRun> {
-        if self.failed_sibling.is_some() {
-            return self.last_failure.as_ref();
-        }
-        let is_newest = |failed: &&EndedRun| self.last_success.as_ref().is_none_or(|ok| failed.ago < ok.ago);
-        // A holder that wakes after its work was taken over records its failure after the success.
-        let is_taken_over = |failed: &&EndedRun| {
-            let began_later = |ok: &EndedRun| ok.started_ago() + AGE_TOLERANCE < failed.started_ago();
-            failed.retry_within.is_some() && self.last_success.as_ref().is_some_and(began_later)
-        };
-        self.last_failure.as_ref().filter(is_newest).filter(|failed| !is_taken_over(failed))
     }
 
     /// Returns the worst that is true of it.

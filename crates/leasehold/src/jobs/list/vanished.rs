@@ -51,7 +51,14 @@ pub(super) fn judge(
     });
     let reason = if is_broken { EndedRun::BROKEN } else { EndedRun::VANISHED };
     // Its end is unknown, so it is dated at its start.
-    let run = EndedRun { ago, host, reason: Some(reason.to_owned()), ..EndedRun::default() };
+    let run = EndedRun {
+        ago,
+        host,
+        reason: Some(reason.to_owned()),
+        slot: entry.last_run.as_ref().map(|run| run.work.key.clone()),
+        token: entry.last_run.as_ref().map(|run| run.token),
+        ..EndedRun::default()
+    };
     if !repeats {
         return if ago < RESULT_DELAY { LastRunState::Fine } else { LastRunState::Probable(run) };
     }

@@ -272,10 +272,12 @@ async fn is_overdue(
     let now = client.clock().wall_micros();
     let settings = &record.settings;
     let listed = entry.filter(|entry| entry.counts(settings) == Counts::Fully);
+    let succeeded_at = listed.and_then(|entry| entry.succeeded_at);
     let listed = listed.and_then(|entry| entry.definition.as_ref());
     let timetable = settings.once.clone().map(|once| Timetable::new(once, listed));
-    let is_past =
-        |excuses: &Excuses| overdue::overdue_at(timetable.as_ref(), limit, history, excuses, now) < now;
+    let is_past = |excuses: &Excuses| {
+        overdue::overdue_at(timetable.as_ref(), limit, history, succeeded_at, excuses, now) < now
+    };
     if record.text.is_paused() || !is_past(&Excuses::default()) {
         return false;
     }

@@ -18,14 +18,14 @@ use crate::history::{Outcome, RecordText, host_of, micros, utc};
 use crate::jobs::decide::next::Next;
 use crate::jobs::facts::attempts::{AttemptText, Count, Series, StoredAttempt};
 use crate::jobs::facts::definition::{Counts, Definition};
-use crate::jobs::facts::entry::{self, Entry, Names};
+use crate::jobs::facts::entry::{self, Entry, Names, Start};
 use crate::jobs::facts::lock::LockState;
 use crate::jobs::facts::marker;
 use crate::jobs::facts::read::Facts;
 use crate::jobs::facts::retry::{RetryBudget, may_pass};
 use crate::jobs::facts::statement::RunningWork;
 use crate::jobs::outcome::{AttemptEnd, GiveUp, Refusal, Warning};
-use crate::markers;
+use crate::markers::{self, Relation};
 
 /// What a start has found, and the rest of the run needs.
 #[derive(Debug, Default)]
@@ -62,7 +62,7 @@ pub(super) async fn start(
     is_held: &impl Fn() -> bool,
 ) -> Result<ControlFlow<Refusal, Findings>> {
     let spec = &*writes.spec.clone();
-    let mut starting = Starting { client, spec, writes, is_held, entry: None };
+    let mut starting = Starting { client, spec, writes, is_held, entry: None, superseded: None };
     let read = standby.read(client, LockState::Own(starting.writes.runner.token.get()));
     let (facts, entry, prepared) = {
         let requests = pin!(join3(read, starting.read_entry(), Box::pin(starting.prepare())));
@@ -70,6 +70,9 @@ pub(super) async fn start(
     };
     let facts = facts?;
     starting.entry = entry;
+    let earlier = facts.attempts.iter().filter(|attempt| attempt.relation == Relation::Earlier);
+    starting.superseded =
+        earlier.max_by_key(|attempt| (attempt.text.token, attempt.text.end.is_some())).cloned();
     let mut findings = Findings {
         old_alias: facts.old_alias.clone(),
         changed_definition: None,
@@ -105,6 +108,8 @@ struct Starting<'a, F> {
     is_held: &'a F,
     /// The job's entry in the list, until the start is noted there.
     entry: Option<Entry>,
+    /// The newest attempt at an earlier slot.
+    superseded: Option<StoredAttempt>,
 }
 
 impl<'a, F: Fn() -> bool> Starting<'a, F> {
@@ -212,6 +217,7 @@ impl<'a, F: Fn() -> bool> Starting<'a, F> {
         let AttemptText { token, count, holder, .. } = &attempt.text;
         let text = RecordText {
             token: Some(*token),
+            firing_at: spec.firing_at(),
             started_at: utc(client.clock().wall_micros().saturating_sub(micros(started_ago))),
             ..RecordText::ended(if end == AttemptEnd::Vanished { Outcome::Vanished } else { Outcome::AtMost })
         };
@@ -275,7 +281,14 @@ impl<'a, F: Fn() -> bool> Starting<'a, F> {
             Some(enclosed) => enclosed.outer.clone(),
             None => self.writes.running_work(),
         };
-        let facts = known.on_start(settings, &owner.host, run, self.writes.adopt_listed_start());
+        let start = Start {
+            host: &owner.host,
+            run,
+            key: self.writes.adopt_listed_start(),
+            superseded: self.superseded.as_ref(),
+            now: self.client.clock().wall_micros(),
+        };
+        let facts = known.on_start(settings, start);
         let name = Names::new(self.client, self.spec.name())?;
         Ok(Some(entry::Write { name, by: owner.id(), known, facts }))
     }

@@ -12,7 +12,7 @@ use crate::jobs::decide::scheduler::edits;
 use crate::jobs::decide::scheduler::line::{Line, ScheduledJob};
 use crate::jobs::decide::scheduler::waits::{MAX_CLOCK_OFFSET, REGISTER_EVERY};
 use crate::jobs::facts::definition::{Counts, Definition};
-use crate::jobs::facts::entry::{self, Fact, Names};
+use crate::jobs::facts::entry::{self, Fact, Names, RetireReason};
 use crate::jobs::facts::requests;
 use crate::jobs::facts::retry::may_pass;
 use crate::jobs::facts::schedules::{self, ClockOffset, EndReason, Schedules};
@@ -88,28 +88,41 @@ async fn add_to_list(
         return Ok(());
     }
     let known = entry::try_read(client, &job.name).await?;
-    if reason == Reason::Ended && known.definition.is_none() && !job.has_generated_name() {
+    let may_be_by_operator = matches!(known.retire_reason, RetireReason::Operator | RetireReason::Unknown);
+    if reason == Reason::Ended
+        && known.definition.is_none()
+        && may_be_by_operator
+        && !job.has_generated_name()
+    {
         // An operator has retired it, and may be about to stop this scheduler.
         return Ok(());
     }
-    let firings = own_firings(job);
+    let has_exact_firings = !shares_period(job);
+    let firings = if has_exact_firings { own_firings(job) } else { None };
+    let crontab = job.line.as_ref().and_then(|line| line.crontab.clone());
     let origin = job.line.as_ref().map(|line| line.origin.clone());
     // Retiring ends with a removal from the index, which may have come after this scheduler had listed the job again.
     let may_lack_index = reason == Reason::Ended && known.retired.is_some();
     let is_outdated = |listed: &Definition| {
-        // Hosts may keep their file in different places, and must not take turns at stating that.
-        let has_moved = reason == Reason::Load && listed.origin != origin;
-        (listed.firings != firings || has_moved || may_lack_index) && known.counts(settings) == Counts::Fully
+        // Two crontabs may share the job, or keep their file in different places. They must not take turns at stating that.
+        let has_moved = reason == Reason::Load
+            && (listed.origin != origin
+                || listed.crontab != crontab
+                || listed.has_exact_firings != Some(has_exact_firings));
+        let is_incomplete = listed.has_exact_firings.is_none() || may_lack_index;
+        (listed.firings != firings || has_moved || is_incomplete) && known.counts(settings) == Counts::Fully
     };
     let listed = known.definition.clone().filter(is_outdated);
     let listed = listed.map(|listed| Definition { other_tz: None, ..listed });
     let Some(definition) = known.new_definition(settings).or(listed) else { return Ok(()) };
-    let mut definition = Definition { firings, origin, ..definition };
+    let mut definition =
+        Definition { firings, has_exact_firings: Some(has_exact_firings), crontab, origin, ..definition };
     let now = client.clock().wall_micros();
     if reason != Reason::Refresh && edits::counts_from_now(&known, &definition, now) {
         definition.edited_at_ms = Some(now / 1000);
     }
-    let facts = vec![Fact::Known(definition.clone()).dated(known.first_seen.unwrap_or_default())];
+    let facts =
+        vec![Fact::Known(definition.clone()).dated(known.first_seen.unwrap_or_default()).written_at(now)];
     let name = Names::new(client, &job.name)?;
     entry::Write { name, by: client.owner().id(), known, facts }.send(client).await?;
     if let Some(warning) = definition.zone_warning() {
@@ -118,14 +131,19 @@ async fn add_to_list(
     Ok(())
 }
 
-/// Returns the job's schedule and its zone, unless they are its period's, or other lines start the same period too.
+/// Returns whether other lines start the job's period too.
+fn shares_period(job: &ScheduledJob) -> bool {
+    let Some(once) = &job.settings.once else { return false };
+    job.siblings.iter().filter(|(period, _)| period == once.spec.period()).count() > 1
+}
+
+/// Returns the job's schedule and its zone, unless they are its period's.
 fn own_firings(job: &ScheduledJob) -> Option<(String, String)> {
     let once = job.settings.once.as_ref().filter(|once| !once.spec.is_constant())?;
     let schedule = job.firings.as_period().period();
     let zone = job.firings.zone();
     let is_period = schedule == once.spec.period() && *zone == once.zone;
-    let lines = job.siblings.iter().filter(|(period, _)| period == once.spec.period()).count();
-    (!is_period && lines <= 1).then(|| (schedule.to_string(), zone.to_string()))
+    if is_period { None } else { Some((schedule.to_string(), zone.to_string())) }
 }
 
 /// The scheduler runs its jobs anyway, because the store's clock may be the wrong one.

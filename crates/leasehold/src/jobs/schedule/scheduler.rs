@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::future::{Either, select};
-use leasehold_core::Result;
+use leasehold_core::{LockName, Result};
 use tokio_util::sync::CancellationToken;
 
 use super::firing::Firing;
@@ -17,6 +17,7 @@ use super::requested::Requested;
 use crate::client::Leasehold;
 use crate::jobs::decide::scheduler::line::{Line, ScheduledJob};
 use crate::jobs::decide::scheduler::step::{Event, TryResult};
+use crate::jobs::facts::entry::notes::{FIRST_WAIT_NOTE, Note, WAIT_NOTE_INTERVAL};
 
 /// The scheduler of one job.
 pub struct Scheduler {
@@ -51,6 +52,13 @@ impl Scheduler {
     /// Makes it take no further request once `stop` is cancelled.
     pub(crate) fn stopped_by(self, stop: CancellationToken) -> Self {
         Self { stop, ..self }
+    }
+
+    /// Gives `info` each message that only explains what the scheduler does. By default they are dropped.
+    #[must_use]
+    pub fn with_info(mut self, info: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        self.scheduled.shared.reporter.set_info(info);
+        self
     }
 
     /// Has the `launcher` start a process for each try, until the client is closed. For a line that a reload has removed,
@@ -141,9 +149,15 @@ async fn take_turn<L: Launcher>(firing_loop: &mut FiringLoop, launcher: &L) -> O
         return Some(turn);
     }
     let Shared { client, line, reporter, .. } = &firing_loop.shared;
+    let next_turn = async {
+        match select(pin!(launcher.next_turn()), pin!(note_wait(client, &line.job.name))).await {
+            Either::Left((turn, _)) => turn,
+            Either::Right(((), turn)) => turn.await,
+        }
+    };
     let waited = match line.job.longest_wait_for_turn(now(client)) {
-        Some(limit) => client.clock().within(limit, launcher.next_turn()).await,
-        None => Some(launcher.next_turn().await),
+        Some(limit) => client.clock().within(limit, next_turn).await,
+        None => Some(next_turn.await),
     };
     let Some(turn) = waited else {
         reporter.warn("skips a firing, because as many jobs are running as --max-running allows");
@@ -151,4 +165,14 @@ async fn take_turn<L: Launcher>(firing_loop: &mut FiringLoop, launcher: &L) -> O
     };
     let turn = turn?;
     if firing_loop.may_start(Event::Delayed).await { Some(turn) } else { None }
+}
+
+/// Keeps telling the list of jobs that a firing is waiting for its turn, so that it does not count as missed. It ends only if
+/// the client is closed.
+async fn note_wait(client: &Leasehold, job: &LockName) {
+    let mut delay = FIRST_WAIT_NOTE;
+    while client.client.sleep_while_open(delay).await.is_ok() {
+        Note::Waiting.write(client, job, WAIT_NOTE_INTERVAL * 3).await;
+        delay = WAIT_NOTE_INTERVAL;
+    }
 }

@@ -1,0 +1,45 @@
+//! How the clock of a job's host differs from that of a reader of the list.
+//!
+//! The list has ages, so a reader places each run by its own clock. But a host fires by its clock. If that is 5 s ahead, the
+//! run for 02:00 seems to start at 01:59:55, and the firing at 02:00 seems to be still to come.
+
+use std::time::Duration;
+
+use crate::history::micros;
+
+/// Some stores report ages in whole seconds, so a smaller lag may be none.
+const MIN_LAG: Duration = Duration::from_secs(2);
+/// A host whose clock differs by more is broken, and its runs are judged by the reader's clock.
+const MAX_SKEW: Duration = Duration::from_secs(62);
+
+/// At most one of the two is above zero. Both are in microseconds.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Skew {
+    ahead: u64,
+    behind: u64,
+}
+
+impl Skew {
+    /// Compares the wall-clock times of one event. Older versions do not store the host's.
+    pub(crate) fn between(by_host: Option<u64>, by_reader: u64) -> Self {
+        let Some(by_host) = by_host.filter(|time| time.abs_diff(by_reader) <= micros(MAX_SKEW)) else {
+            return Self::default();
+        };
+        let behind = by_reader.saturating_sub(by_host);
+        Self {
+            ahead: by_host.saturating_sub(by_reader),
+            behind: if behind < micros(MIN_LAG) { 0 } else { behind },
+        }
+    }
+
+    /// Returns what the host's clock showed at this time of the reader's.
+    pub(crate) fn by_host(self, time: u64) -> u64 {
+        time.saturating_add(self.ahead).saturating_sub(self.behind)
+    }
+
+    /// Returns the reader's time at which both clocks have reached a deadline. A host that is ahead does not bring it forward,
+    /// because another host may make the next run.
+    pub(crate) fn deadline(self, time: u64) -> u64 {
+        time.saturating_add(self.behind)
+    }
+}

@@ -1,0 +1,222 @@
+//! Decides which facts a run adds to its job's entry.
+
+use std::time::Duration;
+
+use super::Entry;
+use super::failed_firings::FailedFirings;
+use super::format::{Dated, Fact, RunLimits, StoredRun, UndonePeriod};
+use crate::history::{EndedRun, Outcome, RecordText, host_of, micros};
+use crate::jobs::facts::attempts::{AttemptText, StoredAttempt};
+use crate::jobs::facts::days::Days;
+use crate::jobs::facts::definition::{Counts, Definition};
+use crate::jobs::facts::statement::RunningWork;
+use crate::jobs::outcome::AttemptEnd;
+use crate::jobs::settings::JobSettings;
+
+/// A run that is starting.
+#[derive(Debug)]
+pub(crate) struct Start<'a> {
+    pub(crate) host: &'a str,
+    pub(crate) run: Option<RunningWork>,
+    /// The key for the marker of its start.
+    pub(crate) key: String,
+    /// The newest attempt at an earlier slot, as the run has read it under its lease.
+    pub(crate) superseded: Option<&'a StoredAttempt>,
+    /// The wall-clock time.
+    pub(crate) now: u64,
+}
+
+impl Entry {
+    /// Returns what a run with these settings is to the job.
+    pub(crate) fn counts(&self, settings: &JobSettings) -> Counts {
+        if settings.policy.is_for_earlier_firing {
+            return Counts::Not;
+        }
+        self.definition.as_ref().map_or(Counts::Fully, |definition| definition.counts(settings))
+    }
+
+    /// Returns the definition that adds the job to the list or changes it, unless the list has that.
+    pub(crate) fn new_definition(&self, settings: &JobSettings) -> Option<Definition> {
+        let new = self.definition.iter().fold(Definition::of(settings), Definition::over);
+        let is_news = self.definition.as_ref().is_none_or(|old| !new.repeats(old));
+        Some(new).filter(|_| is_news && self.counts(settings) == Counts::Fully)
+    }
+
+    /// Returns that definition as a fact, for a run that has `started` this long ago.
+    pub(crate) fn definition_change(&self, settings: &JobSettings, started: Duration) -> Option<Dated> {
+        Some(Fact::Known(self.new_definition(settings)?).dated(self.first_seen.unwrap_or(started)))
+    }
+
+    /// Returns whether a later run or scheduler has stated the period since this long ago, as after a reload.
+    fn is_redefined_since(&self, ago: Duration) -> bool {
+        let is_stated = |listed: &Definition| listed.period.is_some() && !listed.is_inferred;
+        self.defined < ago && self.definition.as_ref().is_some_and(is_stated)
+    }
+
+    /// Returns the last failure as that of a sibling, if a run with these settings would otherwise hide it.
+    ///
+    /// Without a scheduler, an hourly run after a failed daily one may be an edit, or a second line of the system's cron.
+    /// So the failure stays until a daily run succeeds, or the day ends.
+    fn failure_to_keep(&self, settings: &JobSettings) -> Option<Dated> {
+        let failed = self.failed.as_ref()?;
+        let undone = self.undone.as_ref()?;
+        if undone.has_ended(failed.ago) || self.succeeded.as_ref().is_some_and(|ok| ok.ago <= failed.ago) {
+            return None;
+        }
+        let own = Definition::of(settings);
+        if own.is_scheduled || own.period.is_none() || own.has_period(&undone.period) {
+            return None;
+        }
+        let end = StoredRun {
+            sibling: Some(undone.period.clone()),
+            undone: Some(undone.clone()),
+            ..StoredRun::of(failed.clone(), self.bad_days)
+        };
+        Some(Fact::Failed(end).dated(failed.ago))
+    }
+
+    /// Returns the facts to write when a run starts that counts fully.
+    pub(crate) fn on_start(&self, settings: &JobSettings, start: Start<'_>) -> Vec<Dated> {
+        let Start { host, run, key, superseded, now } = start;
+        let mut facts = Vec::from_iter(self.definition_change(settings, Duration::ZERO));
+        facts.extend(self.failure_to_keep(settings));
+        let mut limits = None;
+        if settings.has_scheduler() {
+            limits = Some(RunLimits::of(settings));
+            facts.extend(superseded.and_then(|attempt| self.superseded_failure(attempt, now)));
+        }
+        let started = Fact::Started { host: host.to_owned(), run, limits, key };
+        facts.push(started.dated(Duration::ZERO).written_at(now));
+        facts
+    }
+
+    /// Returns the failure of the previous firing, if a start takes away its retry or its takeover. The `attempt` is that
+    /// firing's last. Unlike a result in the list, its ending was stored before its release, so it is not still to come.
+    ///
+    /// A run that was stopped in order has not failed: a deployment may restart a scheduler just before its next firing.
+    fn superseded_failure(&self, attempt: &StoredAttempt, now: u64) -> Option<Dated> {
+        let AttemptText { work, token, holder, end, .. } = &attempt.text;
+        let reason = match end {
+            Some(AttemptEnd::Succeeded | AttemptEnd::Stopped) => return None,
+            Some(AttemptEnd::Failed) => Outcome::Failed.text(),
+            Some(AttemptEnd::Lost) => Outcome::Lost.text(),
+            Some(AttemptEnd::Broken) => EndedRun::BROKEN.to_owned(),
+            Some(AttemptEnd::Vanished) | None => EndedRun::VANISHED.to_owned(),
+        };
+        let is_last_start = self.last_run.as_ref().is_some_and(|run| run.token == *token);
+        let has_succeeded = self.succeeded.as_ref().is_some_and(|ok| ok.token >= Some(*token));
+        if !is_last_start || has_succeeded {
+            return None;
+        }
+        let listed = self.failed.clone().filter(|run| run.token == Some(*token));
+        let run = listed.unwrap_or_else(|| EndedRun {
+            ago: attempt.marker.age,
+            host: host_of(holder).to_owned(),
+            reason: Some(reason),
+            slot: Some(work.key.clone()),
+            token: Some(*token),
+            ..EndedRun::default()
+        });
+        let known = self.failed_firings.clone().unwrap_or_default();
+        if known.ends_with(&run) {
+            return None;
+        }
+        let failed_firings = Some(known.with(&run, Duration::ZERO, self.succeeded.as_ref()));
+        let ago = run.ago;
+        Some(Fact::Failed(StoredRun { failed_firings, ..self.stored_failure(run, now) }).dated(ago))
+    }
+
+    /// Returns the facts to write with a history record, at the wall-clock time `now`. The next write also removes the
+    /// failures of siblings that have succeeded, or that the scheduler no longer has.
+    pub(crate) fn on_record(&mut self, settings: &JobSettings, text: &RecordText, now: u64) -> Vec<Dated> {
+        let run = EndedRun::of(text, Duration::ZERO);
+        let is_retired =
+            self.definition.is_none() && self.retired.is_some_and(|retired| retired < run.started_ago());
+        if is_retired || settings.policy.is_for_earlier_firing {
+            return Vec::new();
+        }
+        let own = Definition::of(settings);
+        let is_resolved = |sibling: &String| {
+            if own.has_period(sibling) {
+                text.is_success()
+            } else {
+                settings.has_scheduler() && !settings.siblings.contains(sibling)
+            }
+        };
+        let resolved =
+            self.keys.extract_if(.., |((_, sibling), _)| sibling.as_ref().is_some_and(is_resolved));
+        self.redundant.extend(resolved.map(|(_, key)| key));
+        match self.counts(settings) {
+            Counts::Fully => {
+                let change = self.definition_change(settings, run.started_ago());
+                let change = change.filter(|_| !self.is_redefined_since(run.started_ago()));
+                let mut facts = Vec::from_iter(change);
+                if text.is_success() || text.is_failure() {
+                    facts.extend(self.failure_to_keep(settings));
+                    let undone = UndonePeriod::of(&own, &run, now);
+                    facts.push(self.end_of(run, undone, now).written_at(now));
+                }
+                facts
+            }
+            Counts::AsSibling if text.is_failure() => {
+                let failure = StoredRun { sibling: own.period, ..self.stored_failure(run, now) };
+                vec![Fact::Failed(failure).dated(Duration::ZERO)]
+            }
+            Counts::AsSibling | Counts::Not => Vec::new(),
+        }
+    }
+
+    /// Returns the fact that a run of the listed period has ended.
+    pub(crate) fn end(&self, run: EndedRun, now: u64) -> Dated {
+        let undone = self.definition.as_ref().and_then(|listed| UndonePeriod::of(listed, &run, now));
+        self.end_of(run, undone, now)
+    }
+
+    fn end_of(&self, run: EndedRun, undone: Option<UndonePeriod>, now: u64) -> Dated {
+        let ago = run.ago;
+        if run.reason.is_some() {
+            let failed_firings = Some(self.failed_firings_after(&run));
+            return Fact::Failed(StoredRun { undone, failed_firings, ..self.stored_failure(run, now) })
+                .dated(ago);
+        }
+        let longest = Some(self.longest_success.unwrap_or_default().with(run.ms, now));
+        let days = self.good_days.union(day_of(&run, now));
+        Fact::Succeeded(StoredRun { longest, ..StoredRun::of(run, days) }).dated(ago)
+    }
+
+    fn stored_failure(&self, run: EndedRun, now: u64) -> StoredRun {
+        let days = self.bad_days.union(day_of(&run, now));
+        StoredRun::of(run, days)
+    }
+
+    /// Returns the failed firings once this run has failed.
+    fn failed_firings_after(&self, run: &EndedRun) -> FailedFirings {
+        let ok = self.succeeded.as_ref();
+        let mut firings = self.failed_firings.clone().unwrap_or_default();
+        // The previous firing is not counted yet if an older version has run it, or if its retry has never come.
+        if let Some(previous) = &self.failed
+            && previous.slot != run.slot
+            && ok.is_none_or(|ok| {
+                previous.ago < ok.ago && (previous.token.is_none() || previous.token > ok.token)
+            })
+            && previous.ago >= run.started_ago() + previous.retry_within.unwrap_or_default()
+        {
+            firings = firings.with(previous, previous.ago, ok);
+        }
+        if run.retry_within.is_none() {
+            firings = firings.with(run, run.ago, ok);
+        }
+        firings
+    }
+
+    /// Returns for how long the job has had the firings of a definition that is about to replace the listed one. Moving a
+    /// line within its file must not make the list forget a firing that is due.
+    pub(super) fn in_force_for(&self, fact: &Fact) -> Option<Duration> {
+        let Fact::Known(new) = fact else { return None };
+        if self.definition.as_ref()?.has_firings_of(new) { Some(self.in_force) } else { None }
+    }
+}
+
+fn day_of(run: &EndedRun, now: u64) -> Days {
+    Days::of(now.saturating_sub(micros(run.started_ago())))
+}
