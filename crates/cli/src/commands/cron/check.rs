@@ -5,7 +5,7 @@ use leasehold_query::json::{self, Time, V1, Version};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::table::Entry;
+use super::entry::Entry;
 use crate::output::printer::{Printer, print};
 use crate::output::table::{Shrink, fitted};
 

@@ -15,7 +15,7 @@ use leasehold::jobs::schedule::Firing;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use super::table::Entry;
+use super::entry::Entry;
 use crate::output::exit;
 use crate::output::printer::Printer;
 use crate::process::guard::orphans;

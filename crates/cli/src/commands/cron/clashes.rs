@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use leasehold::Clock;
 use leasehold::jobs::schedule::Firings;
 
-use super::table::Entry;
+use super::entry::Entry;
 use crate::context::crontab::{Problem, problem};
 
 /// The lines so far, grouped so that a new one is compared only with the few that may have its slot.

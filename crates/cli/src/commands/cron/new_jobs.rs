@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::table::Entry;
+use super::entry::Entry;
 
 /// The most lines that get a warning of their own.
 const MAX_LISTED: usize = 10;

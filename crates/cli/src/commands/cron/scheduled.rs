@@ -2,22 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use futures_util::future::join;
-use leasehold::config::Config;
-use leasehold::jobs::schedule::{
-    ConflictChange, ConflictWatcher, CrontabFile, Firing, Launcher, NameConflict, Occasion, Progress,
-    ScheduledJob, Scheduler, Table, TableLine, TryResult,
-};
-use leasehold::{Clock, Leasehold, LockName};
+use leasehold::jobs::schedule::{CrontabFile, Occasion};
+use leasehold::{Clock, LockName};
 use tokio::task::JoinSet;
 
-use super::children::{Children, Turn};
-use super::stores::{Connection, Stores};
-use super::table::{CommentedJob, Crontab, Entry, Source};
+use super::children::Children;
+use super::entry::{CommentedJob, Crontab, Entry};
+use super::location::{Line, Location, Share};
+use super::stores::Stores;
+use super::table::Source;
 use super::{new_jobs, plain};
 use crate::context::missing_file;
 use crate::output::error::Failure;
@@ -42,22 +37,6 @@ pub(super) struct Scheduled {
     commented_out: BTreeSet<LockName>,
     has_loaded: bool,
     has_had_plain_line: bool,
-}
-
-/// One store and namespace.
-struct Location {
-    table: Table<Line>,
-    /// Only a crontab with a name has one.
-    conflicts: Option<ConflictWatcher>,
-    connection: Connection,
-    config: Arc<Config>,
-}
-
-/// What a load has for one location.
-struct Share {
-    connection: Connection,
-    config: Arc<Config>,
-    lines: Vec<Line>,
 }
 
 impl Scheduled {
@@ -93,7 +72,7 @@ impl Scheduled {
         };
         // At a reload, the former lines have gone on until now.
         let now = if self.has_loaded { Clock::system().wall_micros() } else { began };
-        self.replace(source, self.shares(&entries, retiring), retiring, occasion, now);
+        self.replace(source, self.shares(&entries, retiring), occasion, now);
         self.has_loaded = true;
         self.announce_edits(source, &entries, &commented_out);
         self.announce(source, &entries);
@@ -105,17 +84,10 @@ impl Scheduled {
     /// Starts nothing more. Returns the tasks that tell the stores so.
     pub(super) fn stop(self) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
-        for Location { table, conflicts, connection, config: _ } in self.locations.into_values() {
-            let Some(client) = connection.now_or_never() else { continue };
-            let keeper = table.keeper();
-            tasks.spawn_local(async move {
-                let end_conflicts = async {
-                    if let Some(conflicts) = conflicts {
-                        conflicts.stop(&client).await;
-                    }
-                };
-                _ = tokio::time::timeout(SIGN_OFF_TIMEOUT, join(keeper.stop(&client), end_conflicts)).await;
-            });
+        for location in self.locations.into_values() {
+            tasks.spawn_local(
+                async move { _ = tokio::time::timeout(SIGN_OFF_TIMEOUT, location.stop()).await },
+            );
         }
         tasks
     }
@@ -146,7 +118,7 @@ impl Scheduled {
             let Some(connection) = self.stores.find(target) else { continue };
             let share = shares.entry(target.location()).or_insert_with(|| Share {
                 connection: connection.clone(),
-                config: target.config.clone(),
+                file: CrontabFile { commented_out: names_of(retiring), config: Some(target.config.clone()) },
                 lines: Vec::new(),
             });
             if let Some(entry) = entry {
@@ -157,32 +129,19 @@ impl Scheduled {
         shares
     }
 
-    fn replace(
-        &mut self,
-        source: &Source,
-        shares: BTreeMap<String, Share>,
-        retiring: &[CommentedJob],
-        occasion: Occasion,
-        now: u64,
-    ) {
+    fn replace(&mut self, source: &Source, shares: BTreeMap<String, Share>, occasion: Occasion, now: u64) {
         let printer = self.printer;
         self.tasks = JoinSet::new();
         let mut former = std::mem::take(&mut self.locations);
-        for (key, Share { connection, config, lines }) in shares {
-            let (table, conflicts) = match former.remove(&key) {
-                Some(Location { table, conflicts, .. }) => (table, conflicts),
-                None => (Table::new(source.name.clone()), source.name.clone().map(ConflictWatcher::new)),
-            };
-            let mut location = Location { table, conflicts, connection, config };
-            location.load(lines, names_of(retiring), (occasion, now), &mut self.tasks, printer);
+        for (key, share) in shares {
+            let new = || Location::new(source.name.as_ref(), &share, printer);
+            let mut location = former.remove(&key).unwrap_or_else(new);
+            location.load(share, occasion, now, &mut self.tasks);
             self.locations.insert(key, location);
         }
         while self.last_tasks.try_join_next().is_some() {}
-        for mut location in former.into_values() {
-            // A store that was never reached may have been a typing error.
-            if location.connection.clone().now_or_never().is_some() {
-                location.load(Vec::new(), BTreeSet::new(), (occasion, now), &mut self.last_tasks, printer);
-            }
+        for location in former.into_values() {
+            location.leave(occasion, now, &mut self.last_tasks);
         }
     }
 
@@ -232,117 +191,4 @@ impl Scheduled {
 
 fn names_of(jobs: &[CommentedJob]) -> BTreeSet<LockName> {
     jobs.iter().map(|job| job.name.clone()).collect()
-}
-
-impl Location {
-    /// Replaces its lines, and starts their tasks, its keeper and its watcher of conflicts.
-    fn load(
-        &mut self,
-        lines: Vec<Line>,
-        commented_out: BTreeSet<LockName>,
-        (occasion, now): (Occasion, u64),
-        tasks: &mut JoinSet<()>,
-        printer: Printer,
-    ) {
-        if let Some(conflicts) = self.conflicts.clone() {
-            let named = lines.iter().map(|line| &line.entry).filter(|entry| !entry.is_unnamed);
-            let commands = named.map(|entry| (entry.job.name.clone(), entry.work())).collect();
-            let connection = self.connection.clone();
-            tasks.spawn_local(async move {
-                conflicts.run(&connection.await, commands, |change| log_conflict(change, printer)).await;
-            });
-        }
-        self.table.set_file(CrontabFile { commented_out, config: Some(self.config.clone()) });
-        let lines = self.table.load(lines, occasion, now);
-        let keeper = self.table.keeper();
-        let connection = self.connection.clone();
-        tasks
-            .spawn_local(async move { keeper.run(&connection.await, |text| printer.notice("", text)).await });
-        for (line, progress) in lines {
-            tasks.spawn_local(line.run(progress));
-        }
-    }
-}
-
-fn log_conflict(change: ConflictChange<'_>, printer: Printer) {
-    match change {
-        ConflictChange::Began(conflict) => printer.warn(format_args!("{conflict}; {}", NameConflict::FIX)),
-        ConflictChange::Ended(job) => {
-            printer.notice("", format_args!("{job} no longer has another command in another crontab"));
-        }
-    }
-}
-
-/// A line, and what its task needs.
-#[derive(Clone)]
-struct Line {
-    entry: Rc<Entry>,
-    connection: Connection,
-    children: Rc<Children>,
-    printer: Printer,
-}
-
-impl Line {
-    async fn run(self, progress: Progress) {
-        let connection = self.connection.clone();
-        let client = if self.entry.runs_without_store {
-            // Such a line has no standby, so until the store is reached it needs a client only for its timers.
-            let for_timers = || Leasehold::builder().strict(false).memory();
-            tokio::select! {
-                biased;
-                client = connection => client,
-                () = async { Box::pin(self.start_runs(for_timers(), progress.clone())).await } => return,
-            }
-        } else {
-            connection.await
-        };
-        Box::pin(self.start_runs(client, progress)).await;
-    }
-
-    async fn start_runs(&self, client: Leasehold, progress: Progress) {
-        let printer = self.printer;
-        let warn = move |text: &str| printer.warn(text);
-        match Scheduler::new(client, self.entry.job.clone(), progress, warn) {
-            Ok(mut scheduler) => scheduler.run(self).await,
-            Err(error) => printer.error(&error.into()),
-        }
-    }
-}
-
-impl Launcher for Line {
-    type Turn = Turn;
-
-    fn free_turn(&self) -> Option<Turn> {
-        self.children.free_turn()
-    }
-
-    async fn next_turn(&self) -> Option<Turn> {
-        self.children.next_turn(&self.entry).await
-    }
-
-    fn can_take_over(&self) -> bool {
-        self.entry.may_take_over && self.children.has_own_program()
-    }
-
-    fn start(&self, firing: &Firing, turn: Turn) -> impl Future<Output = TryResult> {
-        let started = self.children.start(&self.entry, firing, turn);
-        if let Err(error) = &started {
-            self.printer.warn(format_args!("{}: cannot start its run: {error}", self.entry.job.name));
-        }
-        async move {
-            match started {
-                Ok((pid, exited)) => match exited.await {
-                    Ok(code) => TryResult::Exited { pid, code },
-                    Err(_) => TryResult::Unknown,
-                },
-                Err(error) => TryResult::Failed(format!("could not start: {}", error.kind())),
-            }
-        }
-    }
-}
-
-impl TableLine for Line {
-    fn job(&self) -> &ScheduledJob {
-        &self.entry.job
-    }
 }

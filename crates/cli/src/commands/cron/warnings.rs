@@ -7,8 +7,8 @@ use std::path::Path;
 
 use leasehold::Clock;
 
+use super::entry::Entry;
 use super::line;
-use super::table::Entry;
 use crate::context::crontab::{self, Problem};
 
 pub(super) fn of(entry: &Entry) -> Vec<Problem> {

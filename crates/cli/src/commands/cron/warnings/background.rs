@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use crate::commands::cron::entry::Entry;
 use crate::commands::cron::line::{self, is_posix_shell};
-use crate::commands::cron::table::Entry;
 use crate::context::crontab::shell_words::{Command, Script};
 use crate::context::crontab::{Problem, problem};
 

@@ -3,7 +3,7 @@
 use leasehold::Scheme;
 use leasehold::config::{Origin, Scope};
 
-use crate::commands::cron::table::Entry;
+use crate::commands::cron::entry::Entry;
 use crate::context::crontab::shell_words::{Script, Word};
 use crate::context::crontab::{self, Problem, problem};
 
