@@ -1,10 +1,13 @@
 //! `leasehold cron`: each firing succeeds once, through kills, restarts and reloads.
 #![cfg_attr(xtask, with(redlock))]
 
+mod conflicts;
 mod deployments;
+mod messages;
 mod operators;
 mod placeholders;
 mod plain;
+mod shown;
 
 use std::collections::BTreeMap;
 use std::fs::File;

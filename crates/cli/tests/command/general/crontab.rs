@@ -1,5 +1,7 @@
 //! The files that `leasehold cron` accepts and refuses.
 
+mod background;
+mod commented_out;
 mod plain;
 mod programs;
 

@@ -204,7 +204,6 @@ fn a_failed_firing_gives_one_warning_on_sqlite() {
     stop(scheduler);
     let log = fixture.read("log");
     let is_about_failure = |line: &&str| line.contains("exit code") || line.contains("failed");
-    let warnings: Vec<_> =
-        log.lines().filter(is_about_failure).filter(|line| line.contains("warning")).collect();
-    assert!(matches!(warnings[..], [only] if only.ends_with("ended with exit code 3")), "{log}");
+    let warnings: Vec<_> = log.lines().filter(is_about_failure).collect();
+    assert!(matches!(warnings[..], [only] if only.contains("exit code 3: attempt 1 failed")), "{log}");
 }

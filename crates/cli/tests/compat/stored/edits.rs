@@ -23,7 +23,7 @@ const MOVED: &str = "59 3 * * * leasehold run moved -- true";
 
 /// Runs a scheduler with these lines until the condition holds.
 fn schedule_until(store: &Store, lines: &[&str], what: &str, condition: impl FnMut() -> bool) {
-    let flags = [&NAMESPACE[..], &["--catch-up", "2d", "--log", "edits.log"]].concat();
+    let flags = [&NAMESPACE[..], &["-v", "--catch-up", "2d", "--log", "edits.log"]].concat();
     let scheduler = start_scheduler(store, &lines.join("\n"), &flags);
     wait::until(what, condition);
     stop_scheduler(scheduler);

@@ -29,7 +29,7 @@ fn a_new_line_runs_no_firing_from_before_it_was_there() {
     let env = Fixture::any_store();
     let schedule = daily_at(now() - SignedDuration::from_secs(5));
     env.write("crontab", &format!("{schedule} echo started >> notes\n"));
-    let scheduler = Scheduler::start(&env, &["--catch-up", "1h", "--max-running", "1"]);
+    let scheduler = Scheduler::start(&env, &["-v", "--catch-up", "1h", "--max-running", "1"]);
     wait::until("the firing is passed over", || env.read("log").contains("was not scheduled at"));
     env.write(
         "crontab",
@@ -106,4 +106,29 @@ fn a_generated_name_retires_once_no_scheduler_has_its_line() {
     new.reload(&env);
     wait_for_jobs(&env, &["app:date", "app:true", "named"]);
     new.stop();
+}
+
+/// A removed line with an overdue limit would stay.
+#[test]
+#[cfg_attr(xtask, tier(full))]
+fn a_named_line_that_is_commented_out_retires_at_a_reload_or_a_restart() {
+    let env = Fixture::any_store();
+    let table = |first: &str, second: &str| {
+        format!(
+            "# leasehold: first --overdue 26h\n{first}0 1 29 2 * true\n\
+             {second}0 2 29 2 * leasehold run second --overdue 26h -- true\n"
+        )
+    };
+    env.write("crontab", &table("", ""));
+    let old = Scheduler::start(&env, &NAMED);
+    wait_for_jobs(&env, &["first", "second"]);
+    env.write("crontab", &table("#", ""));
+    old.reload(&env);
+    wait_for_jobs(&env, &["second"]);
+    old.stop();
+    env.write("crontab", &table("#", "# "));
+    let new = Scheduler::start(&env, &NAMED);
+    wait_for_jobs(&env, &[]);
+    new.stop();
+    assert!(!env.read("log").contains("jobs retire"), "{}", env.read("log"));
 }

@@ -102,7 +102,7 @@ fn a_bad_plain_line_is_named_with_its_fix() {
         ("0 2 * * *", "has no command", "after the schedule"),
         ("0 2 * * echo hi", "a time field is missing", "day of the week"),
         ("# leasehold: a --overlap 2 -s kubernetes://ns\n0 2 * * * x", "needs semaphores", "another store"),
-        ("# leasehold: a\n# 0 2 * * * x\n0 3 * * * y", "has no effect", "directly above"),
+        ("# leasehold: a\n# nightly\n0 3 * * * y", "has no effect", "directly above"),
         ("# leasehold: a\n0 2 * * * leasehold run b -- x", "has no effect", "its own flags"),
         ("# leasehold: a", "has no effect", "directly above"),
         ("*/30 * * * * true", "line 1 has the same command and schedule", "# leasehold: NAME"),
