@@ -2,6 +2,8 @@
 
 mod output;
 mod row;
+#[cfg(test)]
+mod tests;
 mod text;
 
 use std::collections::BTreeSet;

@@ -1,5 +1,6 @@
 //! `--once`, pauses and their markers.
 
+mod lost;
 mod outages;
 mod pauses;
 mod periods;

@@ -1,6 +1,7 @@
 //! A job as `jobs` and `status` print it.
 
 use leasehold::Clock;
+use leasehold::history::RecordText;
 use leasehold::jobs::list::{JobState, JobStatus};
 
 use super::output::State;
@@ -94,8 +95,12 @@ fn failure_notes(job: &JobStatus) -> Vec<String> {
         return Vec::new();
     };
     let sibling = job.failed_sibling.as_ref().map_or_else(String::new, |period| format!("'{period}' "));
-    let mut notes =
-        vec![format!("{sibling}failed {} on {}: {}", ago(run.ago), run.host, describe_failure(run))];
+    let when_and_where = format!("{} on {}", ago(run.ago), run.host);
+    let mut notes = vec![if run.reason.as_deref() == Some(RecordText::STOPPED) {
+        format!("{sibling}was stopped {when_and_where}")
+    } else {
+        format!("{sibling}failed {when_and_where}: {}", describe_failure(run))
+    }];
     if let Some(count @ 2..) = job.failures_in_a_row() {
         notes.push(format!("{count} firings in a row have failed"));
     }

@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use leasehold::backend::AsyncLedger;
 use leasehold::blocking::Leasehold;
 use leasehold::{Ledger, LockName, Record, RecordKind, Result};
+use leasehold_testbed::wait;
 
 use crate::fixture::{Fixture, Kind};
 
@@ -94,4 +95,32 @@ fn jobs_skips_the_searched_history_on_postgres() {
 #[test]
 fn jobs_skips_the_searched_history_on_mariadb() {
     ten_times_the_history_takes_the_same_bytes(Kind::Mysql);
+}
+
+#[test]
+fn jobs_makes_no_more_requests_for_a_crontab_as_its_history_grows_on_redis() {
+    let Some(fixture) = Fixture::start(Kind::Redis) else { return };
+    let lines = (0..JOBS).map(|job| format!("# leasehold: job:{job}\n0 0 29 2 * true\n"));
+    fixture.write("crontab", &lines.collect::<String>());
+    let scheduler = fixture.spawn(&["cron", "--name", "app", "crontab"]);
+    wait::until("the lines are listed", || fixture.run(&["jobs", "--json"]).stdout.lines().count() == JOBS);
+    scheduler.signal("TERM");
+    scheduler.wait();
+    let client = Leasehold::connect(&fixture.direct_url()).unwrap();
+    let requests = || {
+        fixture.redis(&["CONFIG", "RESETSTAT"]);
+        let jobs = fixture.run(&["jobs"]);
+        assert_eq!(jobs.stdout.matches("(--name app)").count(), JOBS, "{jobs:?}");
+        let stats = fixture.redis(&["INFO", "commandstats"]);
+        let calls = stats.split("cmdstat_evalsha:calls=").nth(1).and_then(|rest| rest.split_once(','));
+        calls.unwrap_or_else(|| panic!("{stats}")).0.parse::<usize>().unwrap()
+    };
+    let [few, many] = [40, 360].map(|runs| {
+        for run in 0..JOBS * runs {
+            client.read_ledger(OldRun(run % JOBS)).unwrap();
+        }
+        requests();
+        requests()
+    });
+    assert!(few > JOBS && many <= few, "{few} requests, and then {many}");
 }
