@@ -1,5 +1,6 @@
 # Example Prometheus rules for `leasehold serve`. docs/reference/metrics.md has the scrape configuration that they expect.
-# `last_over_time` keeps an alert firing while a server restarts. Keep its range no longer than the rule's `for`.
+# `last_over_time` keeps an alert firing while a server restarts. Unless the rule falls back on it
+# only then, keep its range no longer than the rule's `for`.
 groups:
   - name: leasehold
     rules:
@@ -15,17 +16,18 @@ groups:
         annotations:
           summary: "{{ $labels.job }} is overdue. Run: leasehold status {{ $labels.job }}"
 
+      # This rule has no `for`, which would hide a failed firing whenever the next one succeeds.
       - alert: LeaseholdJobFailed
         expr: |
           max by (job) (
             leasehold_job_failed
             or last_over_time(leasehold_job_failed[5m]) unless on (instance) leasehold_jobs_timestamp_seconds
           ) == 1
-        for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The last run of {{ $labels.job }} failed. Run: leasehold history {{ $labels.job }}"
+          summary: "{{ $labels.job }} has failed. Run: leasehold history {{ $labels.job }}"
 
+      # The gauge already allows for a late start. `for` lets the schedulers catch up after an outage of the store.
       - alert: LeaseholdJobLate
         expr: |
           max by (job) (
@@ -33,10 +35,22 @@ groups:
             or last_over_time(leasehold_job_late[5m]) unless on (instance) leasehold_jobs_timestamp_seconds
           ) == 1
           unless on (job) last_over_time(leasehold_overdue[5m]) == 1
-        for: 5m
+        for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} has missed a firing or a whole period. Run: leasehold history {{ $labels.job }}"
+          summary: "{{ $labels.job }} has missed a firing or a whole period, or hangs. Run: leasehold jobs {{ $labels.job }}"
+
+      # Only for `leasehold cron --name`. It does not wait for a firing, which may be a month away.
+      - alert: LeaseholdNoScheduler
+        expr: |
+          max by (crontab, crontab_namespace) (
+            leasehold_crontab_schedulers
+            or last_over_time(leasehold_crontab_schedulers[5m]) unless on (instance) leasehold_jobs_timestamp_seconds
+          ) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The crontab {{ $labels.crontab }} has no live scheduler. Run: leasehold jobs"
 
       # For jobs with neither a period nor an `overdue` limit, such as ShedLock's.
       - alert: LeaseholdJobNoSuccess

@@ -10,6 +10,8 @@ tests:
       - {series: 'leasehold_job_failed{instance="b",job="sync"}', values: 0x29 1x30}
       - {series: 'leasehold_job_late{instance="b",job="report"}', values: 0x29 1x30}
       - {series: 'leasehold_job_late{instance="b",job="sweep"}', values: 0x29 1x30}
+      - {series: 'leasehold_crontab_schedulers{instance="a",crontab="shop"}', values: 3x60}
+      - {series: 'leasehold_crontab_schedulers{instance="b",crontab="blog"}', values: 2x29 0x30}
       - {series: 'leasehold_jobs_timestamp_seconds{instance="a"}', values: 0+60x60}
       - {series: 'leasehold_jobs_timestamp_seconds{instance="b"}', values: 0+60x29 1800x30}
       - {series: 'leasehold_lost_total{instance="a",reason="expired"}', values: 3x60}
@@ -36,6 +38,7 @@ tests:
           - {labels: '{alertname="LeaseholdJobOverdue",job="report"}', value: 1}
           - {labels: '{alertname="LeaseholdJobFailed",job="sync"}', value: 1}
           - {labels: '{alertname="LeaseholdJobLate",job="sweep"}', value: 1}
+          - {labels: '{alertname="LeaseholdNoScheduler"}', value: 1}
           - {labels: '{alertname="LeaseholdJobsStale",instance="b"}', value: 1}
           - {labels: '{alertname="LeaseholdLeaseLost",instance="b"}', value: 1}
           - {labels: '{alertname="LeaseholdLockBroken",instance="b"}', value: 1}
@@ -63,6 +66,45 @@ tests:
           - {labels: '{alertname="LeaseholdJobOverdue",job="dead"}', value: 1}
           - {labels: '{alertname="LeaseholdJobLate",job="late"}', value: 1}
           - {labels: '{alertname="LeaseholdDoctorFailing"}', value: 1}
+
+  # `flaky` fires every minute, and fails once. `caught-up` is late only in the minute after an outage.
+  - interval: 1m
+    input_series:
+      - {series: 'leasehold_jobs_timestamp_seconds{instance="a"}', values: 0+60x20}
+      - {series: 'leasehold_job_failed{instance="a",job="flaky"}', values: 0x4 1 0x14}
+      - {series: 'leasehold_job_late{instance="a",job="caught-up"}', values: 0x4 1 1 0x13}
+      - {series: 'leasehold_job_late{instance="a",job="nightly"}', values: 0x9 1x2 0x7}
+    promql_expr_test:
+      - expr: sum by (alertname, job) (count_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LeaseholdJobFailed",job="flaky"}', value: 1}
+          - {labels: '{alertname="LeaseholdJobLate",job="nightly"}', value: 1}
+
+  # The fleets of `dead`, `retired` and the `shop` of `app` stop in minute 5, and the other `shop` only restarts.
+  # The jobs of `retired` are retired in minute 10. The server is away in minutes 22 to 24. `dead` returns in minute 27.
+  - interval: 1m
+    input_series:
+      - {series: 'leasehold_jobs_timestamp_seconds{instance="a"}', values: 0+60x21 stale _x2 1500+60x5}
+      - {series: 'leasehold_crontab_schedulers{instance="a",crontab="dead"}', values: 3x4 0x16 stale _x2 0 0 1x3}
+      - {series: 'leasehold_crontab_schedulers{instance="a",crontab="retired"}', values: 3x4 0x4 stale}
+      - {series: 'leasehold_crontab_schedulers{instance="a",crontab="shop"}', values: 1x4 0 1x15 stale _x2 1x5}
+      - series: 'leasehold_crontab_schedulers{instance="a",crontab="shop",crontab_namespace="app"}'
+        values: 1x4 0x16 stale _x2 0x5
+    promql_expr_test:
+      - expr: sum by (crontab, crontab_namespace) (count_over_time(ALERTS{alertstate="firing"}[30m]))
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{crontab="dead"}', value: 20}
+          - {labels: '{crontab="retired"}', value: 3}
+          - {labels: '{crontab="shop",crontab_namespace="app"}', value: 24}
+    alert_rule_test:
+      - alertname: LeaseholdNoScheduler
+        eval_time: 27m
+        exp_alerts:
+          - exp_labels: {crontab: shop, crontab_namespace: app, severity: critical}
+            exp_annotations:
+              summary: "The crontab shop has no live scheduler. Run: leasehold jobs"
 
   # Nine days without a success. `monthly` has a period, and `migration` is not in the list of jobs.
   - interval: 1m

@@ -52,6 +52,8 @@ interface Run extends RecentRun, Attempt {
   token: number | null;
   waited_ms: number | null;
   slot: string | null;
+  firing_at: Time | null;
+  stopped: boolean;
   broken_by: string | null;
   skipped_by: { host: string; times: number }[];
   later_skips: { last_at: Time | null; reason: string; times: number }[];
@@ -79,6 +81,9 @@ interface Job {
   overdue: boolean;
   late: boolean;
   missed: boolean;
+  /** A predicate, such as `has missed its firing at ...`. */
+  missed_text: string | null;
+  hung: { host: string; held_ms: number; limit_ms: number } | null;
   blocked_by: { firing_at: Time | null; lock: string; host: string; held_ms: number } | null;
   failed: boolean;
   retrying: boolean;
@@ -88,8 +93,10 @@ interface Job {
   schedule: string | null;
   schedule_tz: string | null;
   origin: string | null;
+  crontab: string | null;
+  line_removed: boolean;
   overdue_limit_ms: number | null;
-  last_start: Attempt | null;
+  last_start: (Attempt & { host: string }) | null;
   last_success: JobRun | null;
   last_failure: JobRun | null;
   skips_since_ok: number;
@@ -99,6 +106,15 @@ interface Job {
   /** Days in UTC, ending with that of `read_at`. */
   days: ("none" | "ok" | "failed" | "mixed")[];
   read_at: Time | null;
+}
+
+interface Crontab {
+  name: string;
+  namespace: string;
+  jobs: string[];
+  /** Null if they are unknown. */
+  schedulers: { id: string; host: string; heartbeat_at: Time | null }[] | null;
+  warning: string | null;
 }
 
 type JobRow = LockRow & { job: Job };

@@ -1,5 +1,7 @@
 // Decides what needs attention.
 
+import { sentence } from "./api.js";
+import { crontabName, deadCrontabs } from "./crontabs.js";
 import { feed, now } from "./feed.js";
 import { DAY, HOUR, clock, count, duration, exact, fullTime, hostOf, outcome, parse, reason, zone } from "./format.js";
 import {
@@ -17,16 +19,17 @@ import {
 import { lockHref } from "./route.js";
 
 /** Most urgent first. */
-const KINDS = ["overdue", "suspect", "expired", "lost", "failed", "late", "slow"];
+const KINDS = ["overdue", "suspect", "expired", "lost", "failed", "missed", "late", "slow"];
 
 /** @param {LockRow} lock */
 export function problemsOf(lock) {
   const { job, retired } = lock;
   const hasFailed = job ? job.failed && job.state !== "paused" : !retired && isFailure(lastRun(lock));
   const failed = hasFailed && (lastRun(lock)?.outcome === "lost" ? "lost" : "failed");
-  // Being blocked already says that the holder is slow.
-  const slow = lock.slow && (isOverdue(lock) || !job?.blocked_by) && "slow";
-  const found = [isOverdue(lock) ? "overdue" : job?.late && "late", lock.state, failed, slow];
+  // The text of a blocked firing or a hang already says that the holder is slow.
+  const slow = lock.slow && !job?.blocked_by && !job?.hung && "slow";
+  const late = job?.missed ? "missed" : job?.late && !job.overdue && "late";
+  const found = [isOverdue(lock) && "overdue", late, lock.state, failed, slow];
   return KINDS.filter((kind) => found.includes(kind));
 }
 
@@ -54,12 +57,7 @@ function explain(lock, kind) {
   if (kind === "overdue" && job) {
     return `Overdue by ${duration(overdueDistance(job))} (limit ${exact(job.overdue_limit_ms)}); ${last}.`;
   }
-  if (kind === "late" && job?.blocked_by) {
-    const { firing_at: firing, lock: held, host, held_ms: ms } = job.blocked_by;
-    const cause = `${host} has held ${held === lock.name ? "its lock" : held} for ${duration(ms)}`;
-    return `Blocked since its firing at ${fullTime(parse(firing))}: ${cause}; ${last}.`;
-  }
-  if (kind === "late" && job?.missed) return `Its schedulers have missed a firing; ${last}.`;
+  if (kind === "missed" && job) return job.overdue ? `It ${job.missed_text}.` : `It ${job.missed_text}; ${last}.`;
   if (kind === "late" && job) return `A whole period (${job.period}) has passed without a success; ${last}.`;
   if (kind === "failed" && job?.last_failure) {
     const failure = job.last_failure;
@@ -86,7 +84,8 @@ function explain(lock, kind) {
 export function findingOf(lock) {
   const kinds = problemsOf(lock);
   const queue = waiting(lock) > 0 ? [`${count(waiting(lock), "client")} waiting.`] : [];
-  const text = [...kinds.map((kind) => explain(lock, kind)), ...queue].join(" ");
+  const removed = lock.job?.line_removed ? ["Its line was removed; if that is intended, run leasehold jobs retire."] : [];
+  const text = [...kinds.map((kind) => explain(lock, kind)), ...removed, ...queue].join(" ");
   return { name: lock.name, href: lockHref(lock.name), kind: kinds[0], text };
 }
 
@@ -109,6 +108,16 @@ function failingWebhook() {
   return [{ name: "--notify-url", href: "#/jobs", kind: "failed", text }];
 }
 
+/** @returns {Finding[]} */
+function missingSchedulers() {
+  return deadCrontabs().map((crontab) => ({
+    name: `crontab ${crontabName(crontab)}`,
+    href: "#/hosts",
+    kind: "down",
+    text: sentence(crontab.warning ?? ""),
+  }));
+}
+
 /**
  * Returns the first findings, most urgent first, and how many there are.
  * @param {LockRow[]} locks
@@ -125,7 +134,7 @@ export function findings(locks, limit) {
     const text = `${hostOf(by)} lost ${token === null ? "its lease" : `token ${token}`} at ${time}.`;
     lost.set(name, { name, href: lockHref(name), kind: "lost", text });
   }
-  const general = [...dataLoss(), ...failingWebhook()];
+  const general = [...dataLoss(), ...failingWebhook(), ...missingSchedulers()];
   const first = [
     ...general,
     ...checks.map(({ name, says }) => ({ name: `doctor: ${name}`, href: "#/doctor", kind: "failed", text: says })),

@@ -15,7 +15,7 @@ const initial = () => ({
   overview: null,
   /** @type {Sample | null} */
   sample: null,
-  /** @type {{at: Time, jobs: Job[]} | null} */
+  /** @type {{at: Time, jobs: Job[], crontabs: Crontab[]} | null} */
   list: null,
   /** @type {Doctor | null} */
   doctor: null,

@@ -1,5 +1,6 @@
-// Shows what each host holds and waits for.
+// Shows what each host holds and waits for, and whether it runs a scheduler.
 
+import { allCrontabs, crontabName, crontabOf, crontabsCard, liveHosts } from "./crontabs.js";
 import { h } from "./dom.js";
 import { freshness } from "./feed.js";
 import { count, duration, firstOf, hostOf, number } from "./format.js";
@@ -12,14 +13,19 @@ import { table } from "./table.js";
 import { badge, card, clipped, empty, filterBox, leaseBar, lockLink, muted, noMatch, pageHeader } from "./widgets.js";
 
 /**
- * @typedef {{name: string, holds: {lock: LockRow, holder: Holder}[], waits: {lock: LockRow, waiter: Waiter}[]}} Host
+ * @typedef {object} Host
+ * @property {string} name
+ * @property {{lock: LockRow, holder: Holder}[]} holds
+ * @property {{lock: LockRow, waiter: Waiter}[]} waits
+ * @property {Crontab[]} schedules The crontabs for which it has a live scheduler.
+ * @property {boolean} hasRunCrontab Whether it has lately run a job of a crontab whose schedulers are known.
  */
 
 /**
  * @param {string} name
  * @returns {Host}
  */
-const idleHost = (name) => ({ name, holds: [], waits: [] });
+const idleHost = (name) => ({ name, holds: [], waits: [], schedules: [], hasRunCrontab: false });
 
 const hostsOf = memo((/** @type {LockRow[]} */ locks) => {
   /** @type {Map<string, Host>} */
@@ -32,7 +38,11 @@ const hostsOf = memo((/** @type {LockRow[]} */ locks) => {
   for (const lock of locks) {
     if (isHeld(lock)) for (const holder of lock.holders) entry(holder.host).holds.push({ lock, holder });
     for (const waiter of lock.waiters) entry(waiter.host).waits.push({ lock, waiter });
-    for (const run of lock.recent) entry(run.host);
+    const hasKnownSchedulers = Boolean(crontabOf(lock.name)?.schedulers);
+    for (const run of lock.recent) entry(run.host).hasRunCrontab ||= hasKnownSchedulers;
+  }
+  for (const crontab of allCrontabs()) {
+    for (const host of liveHosts(crontab)) entry(host).schedules.push(crontab);
   }
   return [...hosts.values()].filter(({ name }) => name).sort((a, b) => compareNames(a.name, b.name));
 });
@@ -42,6 +52,15 @@ function rebootBadge({ holds, waits }) {
   if (holds.length > 0) return badge("held", "no: holding");
   if (waits.length > 0) return badge("waiting", "no: waiting");
   return freshness().word === "Live" ? badge("ok", "yes") : badge("unknown");
+}
+
+/** @param {Host} host */
+function schedulerCell({ schedules, hasRunCrontab }) {
+  if (schedules.length > 0) {
+    return [badge("ok", "alive"), h("span.from-small", null, " ", clipped(schedules.map(crontabName).join(", ")))];
+  }
+  if (hasRunCrontab) return badge("warning", "not alive");
+  return h("span.muted", { title: "Only leasehold cron --name says that it is alive" }, "unknown");
 }
 
 /**
@@ -55,7 +74,8 @@ export function hostsPage(locks, overview) {
   const figure = (total, tone) =>
     total > 0 ? h("strong", { class: tone && `${tone} toned` }, number(total)) : muted();
   return [
-    pageHeader("Hosts", "What each host holds and waits for in this store and namespace."),
+    pageHeader("Hosts", "What each host schedules, holds and waits for in this store and namespace."),
+    crontabsCard(),
     card(
       "All hosts",
       [h("span.count.idle", null, number(hosts.length)), filterBox("Host name")],
@@ -70,12 +90,13 @@ export function hostsPage(locks, overview) {
             class: "w-name",
             cell: ({ name }) => nameLink("name", name, hostHref(name)),
           },
-          { title: "Safe to reboot", class: "w-host", cell: rebootBadge },
-          { title: "Holds", class: "w-count right", cell: (host) => figure(host.holds.length) },
-          { title: "Waits", class: "w-count right from-small", cell: (host) => figure(host.waits.length) },
+          { title: "Scheduler", class: "w-scheduler", cell: schedulerCell },
+          { title: "Safe to reboot", class: "w-reboot", cell: rebootBadge },
+          { title: "Holds", class: "w-count right from-small", cell: (host) => figure(host.holds.length) },
+          { title: "Waits", class: "w-count right from-medium", cell: (host) => figure(host.waits.length) },
           {
             title: "Late",
-            class: "w-count right from-small",
+            class: "w-count right from-medium",
             cell: (host) => figure(host.holds.filter(({ holder }) => isLate(holder)).length, "warn"),
           },
           {
@@ -85,7 +106,7 @@ export function hostsPage(locks, overview) {
           },
           {
             title: "Locks held",
-            class: "from-medium",
+            class: "from-large",
             cell: (host) =>
               clipped(
                 firstOf(
@@ -98,7 +119,7 @@ export function hostsPage(locks, overview) {
         empty:
           hosts.length > 0
             ? noMatch()
-            : empty("No hosts yet", muted("A host appears when it holds a lock, waits for one, or has run a job.")),
+            : empty("No hosts yet", muted("A host appears when it holds a lock, waits for one, or runs jobs.")),
       }),
     ),
   ];
@@ -139,6 +160,20 @@ function verdict({ holds, waits }, known) {
   );
 }
 
+/** @param {Host} host */
+function schedulerNotice({ schedules, hasRunCrontab }) {
+  /** @type {(tone: Tone, text: string) => Child} */
+  const notice = (tone, text) =>
+    h("p.notice", { key: "scheduler", class: tone }, icon(tone === "good" ? "check" : "alert"), h("span", null, text));
+  if (schedules.length === 0) {
+    return hasRunCrontab && notice("warn", "This host has run jobs of a crontab, but has no live scheduler.");
+  }
+  const text = `This host has a live scheduler for ${schedules.map(crontabName).join(", ")}.`;
+  const alone = schedules.filter((crontab) => liveHosts(crontab).length === 1);
+  if (alone.length === 0) return notice("good", text);
+  return notice("warn", `${text} No other host schedules ${alone.map(crontabName).join(", ")}.`);
+}
+
 /**
  * @param {string} name
  * @param {LockRow[]} locks
@@ -151,6 +186,7 @@ export function hostPage(name, locks, overview) {
   return [
     pageHeader(h("span.name", null, name), h("a", { href: "#/hosts" }, "All hosts")),
     verdict(host, found !== undefined || events.length > 0),
+    schedulerNotice(host),
     card(
       "Holds",
       null,

@@ -1,6 +1,7 @@
 // Shows the list of jobs.
 
 import { problemsOf, urgency } from "./attention.js";
+import { allCrontabs, deadNotices } from "./crontabs.js";
 import { h } from "./dom.js";
 import { feed, now } from "./feed.js";
 import { attempt, duration, fullTime, number, parse, reason } from "./format.js";
@@ -11,7 +12,6 @@ import {
   ago,
   badge,
   card,
-  clipped,
   command,
   dayStrip,
   empty,
@@ -34,11 +34,36 @@ export function jobStatus(row) {
   return problemsOf(row)[0] ?? (isHeld(row) ? "running" : idle);
 }
 
+/**
+ * Shows where a job is defined. The directory gives way first, and then the file's name, but never the line number.
+ * @param {string} origin Such as `/etc/crontab line 12`.
+ */
+function originLine(origin) {
+  const [, directory, file, line] = /^(.*(?=\/))?(.*?)( line \d+)?$/s.exec(origin) ?? [];
+  return h(
+    "span.parts.second-line",
+    { title: origin },
+    directory && h("span.common", null, directory),
+    h("span", null, file),
+    line && h("span.whole", null, line),
+  );
+}
+
 /** @param {JobRow} row */
 function jobName({ name, job }) {
   const text = attempt(job.last_start);
-  const origin = job.origin && h("span.muted.from-small", { title: job.origin }, ` · ${job.origin}`);
-  return [lockLink(name), text && [" ", muted(text)], origin];
+  return [h("div.first-line", null, lockLink(name), text && [" ", muted(text)]), job.origin && originLine(job.origin)];
+}
+
+/**
+ * Shows when a job fires, or else the period in which it may start at any time.
+ * @param {JobRow} row
+ */
+function scheduleCell({ job }) {
+  const [text, zone] = job.schedule ? [job.schedule, job.schedule_tz] : [job.period, job.tz];
+  if (!text) return muted();
+  const title = `${text} in ${zone}`;
+  return [h("div.first-line", { title }, h("code", null, text)), h("div.second-line", { title }, zone)];
 }
 
 /** @param {JobRow} row */
@@ -75,12 +100,12 @@ function deadline({ job }) {
 const COLUMNS = [
   { title: "Job", class: "", cell: jobName },
   { title: "Status", class: "w-state", cell: (row) => badge(jobStatus(row)) },
-  { title: "Last 30 days", class: "w-strip from-small", cell: ({ job }) => dayStrip(job) },
+  { title: "Schedule", class: "w-schedule from-small", cell: scheduleCell },
+  { title: "Last 30 days", class: "w-strip from-large", cell: ({ job }) => dayStrip(job) },
   { title: "Last success", class: "w-ago right", cell: ({ last_ok: ok }) => (ok ? ago(ok.ended_at) : muted("never")) },
-  { title: "Last run failed", class: "w-ago from-large", cell: lastFailure },
-  { title: "Period", class: "w-ago from-wide", cell: ({ job }) => clipped(job.period) || muted() },
+  { title: "Last run failed", class: "w-ago from-medium", cell: lastFailure },
   { title: "Next due", class: "w-ago right from-medium", cell: ({ job }) => nextDue(job) },
-  { title: "Overdue", class: "w-ago right from-large", cell: deadline },
+  { title: "Overdue", class: "w-ago right from-wide", cell: deadline },
 ];
 
 /** @param {LockRow[]} locks */
@@ -93,12 +118,15 @@ export function jobsPage(locks) {
       ago(feed.list.at),
       ".",
     ]),
+    deadNotices(allCrontabs()),
     card(
       "All jobs",
       [h("span.count.idle", null, number(jobs.length)), filterBox("Name, host or status")],
       table({
         label: "Jobs",
-        rows: jobs.filter((job) => matches([...searchable(job), jobStatus(job), job.last_ok?.host, job.job.origin])),
+        rows: jobs.filter((row) =>
+          matches([...searchable(row), jobStatus(row), row.last_ok?.host, row.job.origin, row.job.crontab]),
+        ),
         columns: COLUMNS,
         key: (job) => job.name,
         gone: (job) => jobs.find(({ name }) => name === job.name) ?? job,

@@ -1,6 +1,7 @@
 // The page of one lock.
 
 import { findingOf, urgency } from "./attention.js";
+import { crontabName, crontabOf, deadNotices, schedulersFact } from "./crontabs.js";
 import { allows, breakDialog, pauseDialog, resumeDialog, triggerDialog } from "./dialogs.js";
 import { h } from "./dom.js";
 import { elapsed } from "./feed.js";
@@ -22,7 +23,7 @@ import {
 import { outputCard } from "./output.js";
 import { eventTable } from "./page-events.js";
 import { jobStatus, nextDue } from "./page-jobs.js";
-import { overlapNotice, runCards } from "./runs.js";
+import { overlapNotice, runCharts, runsCard } from "./runs.js";
 import { table } from "./table.js";
 import {
   ago,
@@ -65,8 +66,10 @@ function pauseButton(lock) {
 function notices(lock) {
   const finding = urgency(lock) > 0 && findingOf(lock);
   const { paused } = lock;
+  const crontab = crontabOf(lock.name);
   return [
     overlapNotice(lock),
+    crontab && deadNotices([crontab]),
     finding &&
       h("p.notice", { key: "finding", class: toneOf(finding.kind) }, icon("alert"), h("span", null, finding.text)),
     paused &&
@@ -86,6 +89,15 @@ function notices(lock) {
 }
 
 /** @param {LockRow} lock */
+const skips = (lock) => (lock.skips_since_ok === null ? NONE : number(lock.skips_since_ok));
+
+/** @param {Job} job */
+function nextLabel(job) {
+  if (!job.next_start_at) return "Next due";
+  return job.retrying ? "Next start" : "Next firing";
+}
+
+/** @param {LockRow} lock */
 function stats(lock) {
   const { last_ok: last, once, job } = lock;
   const due = job ? overdueDistance(job) : null;
@@ -95,7 +107,8 @@ function stats(lock) {
     null,
     stat("Last success", last ? ago(last.ended_at) : "Never", last && `on ${last.host}, took ${exact(last.ms)}`),
     stat("Usual duration", exact(lock.usual_ms), "median of recent successes"),
-    stat("Skips", lock.skips_since_ok === null ? NONE : number(lock.skips_since_ok), "since the last success"),
+    !job && stat("Skips", skips(lock), "since the last success"),
+    job?.period && stat(nextLabel(job), nextDue(job), job.schedule ?? job.period),
     once && stat(`Once: ${once.period}`, once.done ? "Done" : "Not done", once.slot),
     job &&
       due !== null &&
@@ -120,20 +133,23 @@ function factList(facts) {
   );
 }
 
-/** @param {Job} job */
-function scheduleCard(job) {
+/** @param {JobRow} row */
+function scheduleCard(row) {
+  const { job } = row;
   const { schedule, schedule_tz: zone, period, tz, next_start_at: start } = job;
-  if (!period && !job.origin) return null;
+  const crontab = crontabOf(job.name);
   const hasOwnPeriod = period !== schedule || tz !== zone;
-  const next = job.retrying ? "Next start" : "Next firing";
   return card(
     "Schedule",
     !job.scheduled && muted("not started by a Leasehold scheduler"),
     factList([
       ["Fires", schedule && [h("code", null, schedule), muted(` in ${zone}`)]],
-      ["Period", hasOwnPeriod && [h("code", null, period), muted(` in ${tz}`)]],
-      [start ? next : "Next due", period && [nextDue(job), start && muted(` · ${fullTime(parse(start))}`)]],
+      ["Period", period && hasOwnPeriod && [h("code", null, period), muted(` in ${tz}`)]],
+      [nextLabel(job), period && [nextDue(job), start && muted(` · ${fullTime(parse(start))}`)]],
       ["Defined in", job.origin],
+      ["Crontab", crontab && crontabName(crontab)],
+      ["Schedulers", crontab && schedulersFact(crontab)],
+      ["Skips", [skips(row), muted(" since the last success")]],
     ]),
   );
 }
@@ -230,6 +246,11 @@ export function lockPage(name, locks, overview) {
     .filter((holder) => holder.token !== null && (lock.holders.length === 1 || isLate(holder)))
     .slice(0, MAX_HOLDERS);
   const kind = [lock.kind && KINDS[lock.kind], lock.is_job && "Job"].filter(Boolean).join(" · ");
+  const holderAndQueue = h("div.columns.even", { key: "holders" }, holdersCard(lock), queueCard(lock));
+  // A job is about its runs, and any other lock about who holds it now.
+  const cards = job
+    ? [runsCard(lock), outputCard(lock), scheduleCard({ ...lock, job }), runCharts(lock), holderAndQueue]
+    : [holderAndQueue, outputCard(lock), runCharts(lock), runsCard(lock)];
   return [
     pageHeader(
       [h("span.name", null, name), job ? badge(jobStatus({ ...lock, job })) : stateBadge(lock)],
@@ -238,10 +259,7 @@ export function lockPage(name, locks, overview) {
     ),
     notices(lock),
     stats(lock),
-    job && scheduleCard(job),
-    h("div.columns.even", null, holdersCard(lock), queueCard(lock)),
-    outputCard(lock),
-    runCards(lock),
+    cards,
     card("Events", muted("seen by this server"), eventTable(events, empty("No recent events"), false)),
     card(
       "In a terminal",

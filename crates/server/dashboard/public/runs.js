@@ -14,6 +14,16 @@ const MAX_HOSTS = 12;
 /** Runs are timed by their hosts' clocks, so a small overlap proves nothing. */
 const CLOCK_TOLERANCE_MS = 2000;
 
+/**
+ * Gives a run that was told to stop, as in a deployment, an outcome of its own.
+ * @param {Run} run
+ * @returns {Run}
+ */
+const withStop = (run) => (run.stopped ? { ...run, outcome: "stopped", signal: null } : run);
+
+/** @param {LockRow} lock */
+const runsOf = (lock) => (feed.history?.name === lock.name ? feed.history.runs?.map(withStop) : null);
+
 /** @param {Run} run */
 function details(run) {
   const skips = run.skipped_by.map(({ host, times }) => (times > 1 ? `${host} ×${times}` : host)).join(", ");
@@ -22,7 +32,7 @@ function details(run) {
     run.error,
     run.broken_by && `broken by ${run.broken_by}`,
     run.signal && `signal ${run.signal}`,
-    run.slot && `slot ${run.slot}`,
+    run.slot && !run.firing_at && `slot ${run.slot}`,
     skips && `skipped by ${skips}`,
     ...run.later_skips.map((skip) => `then skipped ${dateTime(parse(skip.last_at))}: ${skip.reason.replace("_", " ")}`),
   ]
@@ -30,24 +40,37 @@ function details(run) {
     .join(" · ");
 }
 
-/** @type {Column<Run>[]} */
-const COLUMNS = [
-  {
-    title: "Started (local time)",
-    class: "w-date",
-    cell: ({ started_at: at }) => h("time", { title: fullTime(parse(at)) }, dateTime(parse(at))),
-  },
-  { title: "Outcome", class: "w-state", cell: (run) => badge(run.outcome, outcome(run)) },
-  { title: "Host", class: "w-host from-small", cell: (run) => hostLink(run.host) },
-  { title: "Took", class: "w-time right", cell: (run) => exact(run.ms) },
-  {
-    title: "Waited",
-    class: "w-time right from-medium",
-    cell: (run) => (run.waited_ms ? exact(run.waited_ms) : muted()),
-  },
-  { title: "Token", class: "w-token right from-large", cell: (run) => h("code", null, run.token) },
-  { title: "Details", class: "from-medium", cell: (run) => clipped(details(run)) },
-];
+/** @param {Time | null} at */
+const timeCell = (at) => (at ? h("time", { datetime: at, title: fullTime(parse(at)) }, dateTime(parse(at))) : muted());
+
+/**
+ * Returns the columns for these runs. If they have firings, the less important columns need a wider screen.
+ * @param {Run[]} runs
+ * @returns {Column<Run>[]}
+ */
+function columnsFor(runs) {
+  const hasFirings = runs.some((run) => run.firing_at);
+  /** @type {Column<Run>} */
+  const firing = { title: "For the firing at", class: "w-date from-small", cell: (run) => timeCell(run.firing_at) };
+  return [
+    { title: "Started (local time)", class: "w-date", cell: (run) => timeCell(run.started_at) },
+    ...(hasFirings ? [firing] : []),
+    { title: "Outcome", class: "w-state", cell: (run) => badge(run.outcome, outcome(run)) },
+    { title: "Host", class: `w-host ${hasFirings ? "from-medium" : "from-small"}`, cell: (run) => hostLink(run.host) },
+    { title: "Took", class: "w-time right", cell: (run) => exact(run.ms) },
+    {
+      title: "Waited",
+      class: `w-time right ${hasFirings ? "from-large" : "from-medium"}`,
+      cell: (run) => (run.waited_ms ? exact(run.waited_ms) : muted()),
+    },
+    { title: "Details", class: "from-medium", cell: (run) => clipped(details(run)) },
+    {
+      title: "Token",
+      class: `w-token right ${hasFirings ? "from-wide" : "from-large"}`,
+      cell: (run) => h("code", null, run.token),
+    },
+  ];
+}
 
 /**
  * @param {Run[]} runs
@@ -136,8 +159,9 @@ export function overlapNotice(lock) {
 }
 
 /** @param {LockRow} lock */
-export function runCards(lock) {
-  const { runs, error } = feed.history?.name === lock.name ? feed.history : { runs: null, error: "" };
+export function runsCard(lock) {
+  const runs = runsOf(lock);
+  const error = feed.history?.name === lock.name ? feed.history.error : "";
   if (!runs) return card("Runs", null, error ? empty("Cannot read the history", muted(error)) : empty("Loading…"));
   if (runs.length === 0) {
     return card(
@@ -150,19 +174,23 @@ export function runCards(lock) {
     );
   }
   const failures = runs.filter(isFailure).length;
+  const columns = columnsFor(runs);
+  return card(
+    "Runs",
+    muted(error ? `Not up to date. ${error}` : `${failures} of the last ${runs.length} failed`),
+    table({ label: "Runs", rows: runs, columns, key: (run) => `${run.token} ${run.host}`, empty: null }),
+  );
+}
+
+/** @param {LockRow} lock */
+export function runCharts(lock) {
+  const runs = runsOf(lock);
+  if (!runs || runs.length < 2) return null;
   const bars = runs.length > MAX_BARS ? `last ${partOf(MAX_BARS, runs.length)}, ` : "";
-  return [
-    runs.length > 1 &&
-      h(
-        "div.columns.even",
-        { key: "charts" },
-        card("Duration", muted(`${bars}oldest to newest`), durationChart(runs, lock.usual_ms)),
-        hostCard(runs),
-      ),
-    card(
-      "Runs",
-      muted(error ? `Not up to date. ${error}` : `${failures} of the last ${runs.length} failed`),
-      table({ label: "Runs", rows: runs, columns: COLUMNS, key: (run) => `${run.token} ${run.host}`, empty: null }),
-    ),
-  ];
+  return h(
+    "div.columns.even",
+    { key: "charts" },
+    card("Duration", muted(`${bars}oldest to newest`), durationChart(runs, lock.usual_ms)),
+    hostCard(runs),
+  );
 }

@@ -2,6 +2,7 @@
 
 import { hasToken, setToken, setting } from "./api.js";
 import { findings, troubled } from "./attention.js";
+import { deadCrontabs } from "./crontabs.js";
 import { helpDialog } from "./dialogs.js";
 import { h, redraw } from "./dom.js";
 import { feed, freshness, poll, signOut } from "./feed.js";
@@ -30,6 +31,7 @@ function navigation() {
   const counts = {
     locks: [findings(allLocks(), 0).total, "bad"],
     jobs: [troubled(allLocks()).filter((lock) => lock.job).length, "bad"],
+    hosts: [deadCrontabs().length, "bad"],
     doctor: [checks.length, checks.some(({ health }) => health === "failed") ? "bad" : "warn"],
   };
   return h(

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold::jobs::list::schedulers::{self, Crontab};
 use leasehold::jobs::list::{Index, JobStatus, Search};
 use leasehold::{Clock, StoreUrl};
 use leasehold_query::jobs::SEARCHED_RECORDS;
@@ -30,6 +31,8 @@ pub(crate) struct JobList {
     pub(crate) interval: Duration,
     /// In name order.
     pub(crate) jobs: Arc<[JobStatus]>,
+    /// The crontabs that those jobs name.
+    pub(crate) crontabs: Arc<[Crontab]>,
     /// The latest loss of data since sampling began.
     pub(crate) loss: Option<Arc<DataLoss>>,
 }
@@ -90,8 +93,9 @@ impl Monitor {
         loop {
             demand.wait().await;
             let mut search = Search::default();
+            let mut watch = schedulers::Watch::default();
             while demand.is_recent() || latest.receiver_count() > 0 {
-                let pause = match self.read_jobs(&mut search, &mut detector).await {
+                let pause = match self.read_jobs(&mut search, &mut detector, &mut watch).await {
                     Ok(list) => {
                         self.stats.outages.worked(Use::Jobs);
                         latest.send_replace(LatestJobs { list: Some(list.clone()), failure: None });
@@ -100,6 +104,7 @@ impl Monitor {
                     Err(problem) => {
                         self.stats.outages.failed(Use::Jobs, &problem.0.detail);
                         latest.send_modify(|latest| latest.failure = Some(problem));
+                        watch.note_failure();
                         // What it has found may be in no list.
                         search = Search::default();
                         MIN_PAUSE
@@ -111,7 +116,12 @@ impl Monitor {
         }
     }
 
-    async fn read_jobs(&self, search: &mut Search, detector: &mut LossDetector) -> Result<JobList> {
+    async fn read_jobs(
+        &self,
+        search: &mut Search,
+        detector: &mut LossDetector,
+        watch: &mut schedulers::Watch,
+    ) -> Result<JobList> {
         let client = &self.client;
         let config = &*self.config;
         let clock = self.client.clock();
@@ -135,7 +145,10 @@ impl Monitor {
             *search = Search::default();
         }
         let loss = loss.or_else(|| self.jobs.latest.borrow().list.as_ref()?.loss.clone());
-        Ok(JobList { at, interval: pause_after(clock.now().since(began)), jobs: jobs.into(), loss })
+        let interval = pause_after(clock.now().since(began));
+        // A read of heartbeats that waits for its timeout must not lengthen the pause.
+        let crontabs = watch.read(client, &jobs).await.into();
+        Ok(JobList { at, interval, jobs: jobs.into(), crontabs, loss })
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use leasehold::jobs::list::JobStatus;
+use leasehold::jobs::list::schedulers::Crontab;
 use leasehold::{Code, ConfigError};
 use leasehold_query::format::micros;
 use metrics::{describe_gauge, gauge};
@@ -19,6 +20,7 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 const LAST_SUCCESS: &str = "leasehold_last_success_timestamp_seconds";
 const SKIPS: &str = "leasehold_skips_since_success";
 const OVERDUE: &str = "leasehold_overdue";
+const SCHEDULERS: &str = "leasehold_crontab_schedulers";
 
 /// A gauge's name, its help text, and its value for a job that has one.
 type JobGauge = (&'static str, &'static str, fn(&JobStatus) -> Option<f64>);
@@ -107,6 +109,7 @@ impl Exporter {
             sample.as_deref().into_iter().for_each(set_sampled);
             if let Some(list) = &jobs.list {
                 set_jobs(list, sample.as_ref().map_or(&[], |sample| &sample.unlisted));
+                set_crontabs(&list.crontabs);
             }
         });
         self.0.render() + &gauges.handle().render()
@@ -136,6 +139,17 @@ fn set_sampled(sample: &Sample) {
         sample.waiting as f64,
     );
     set("leasehold_suspect", "locks whose renewal is late", sample.suspect as f64);
+}
+
+fn set_crontabs(crontabs: &[Crontab]) {
+    describe_gauge!(SCHEDULERS, "live schedulers of a crontab that has a name");
+    for Crontab { name, namespace, schedulers, .. } in crontabs {
+        if let Some(schedulers) = schedulers {
+            // Prometheus on Kubernetes gives every target a label `namespace`.
+            let labels = [("crontab", label(name)), ("crontab_namespace", label(namespace))];
+            gauge!(SCHEDULERS, &labels).set(schedulers.len() as f64);
+        }
+    }
 }
 
 fn set_jobs(list: &JobList, unlisted: &[Unlisted]) {

@@ -19,6 +19,7 @@ const FILES: &[(&str, &str)] = files![
     "attention.js",
     "base.css",
     "components.css",
+    "crontabs.js",
     "dialogs.js",
     "dom.js",
     "feed.js",
