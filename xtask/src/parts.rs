@@ -159,6 +159,7 @@ pub(crate) const TESTS: &[Part] = &[
     part("dependents", Tier::Full, dependents::run, "The library compiles beside other users of SQLite"),
     part("models", Tier::Full, programs::models, "Model checking of the protocols"),
     part("simulation", Tier::Full, programs::simulation, "500 simulated fault scenarios"),
+    part("alert-simulation", Tier::Full, programs::alert_simulation, "500 simulated scenarios of alerts"),
     by_name(
         "libraries",
         programs::libraries,

@@ -25,7 +25,7 @@ const PARTS: &[Part] = &[
         about: "Two million states and a hundred million random steps of each model" },
     Part { name: "simulation", run: programs::simulation, about: "10,000 simulated fault scenarios" },
     Part { name: "job-simulation", run: programs::job_simulation,
-        about: "350 simulated scenarios each of jobs, of schedulers, and of operators and deployments" },
+        about: "350 simulated scenarios each of jobs, of schedulers, of operators and deployments, and of alerts" },
     Part { name: "mutants", run: programs::mutants, about: "Every mutant fails its test" },
     Part { name: "known-bugs", run: known_bugs::run, about: "Our checks detect known bugs of other systems" },
     Part { name: "fuzz", run: fuzz::run, about: "Fuzzes every parser for a minute" },

@@ -9,13 +9,15 @@ use std::rc::Rc;
 use leasehold_simulation::jobs::check::{self, Event, Tally, Verdict};
 use leasehold_simulation::jobs::log::Log;
 use leasehold_simulation::jobs::plan::Plan;
-use leasehold_simulation::jobs::{deployments, fleet, operators};
+use leasehold_simulation::jobs::{alerts, deployments, fleet, operators};
 use serde::{Deserialize, Serialize};
 
 /// Every event must occur within this many scenarios, which is one of each category.
 const ALL_EVENTS_IN: usize = 8;
 /// The same for the scenarios of operators, which are short.
 const ALL_OPERATOR_EVENTS_IN: usize = 30;
+/// The same for the scenarios of alerts, each of which has only a few of their many situations.
+const ALL_ALERT_EVENTS_IN: usize = 500;
 /// The most violations that are shown for one scenario.
 const MAX_SHOWN: usize = 5;
 
@@ -46,6 +48,16 @@ const ALSO_WITH_OPERATORS: [Event; 6] = [
     Event::Outage,
 ];
 
+/// The events that occur only with a monitor.
+const WITH_ALERTS: RangeInclusive<Event> = Event::FiringMissed..=Event::SilentWithWrongClocks;
+const ALSO_WITH_ALERTS: [Event; 5] = [
+    Event::Retry,
+    Event::TakeoverAfterKill,
+    Event::TakeoverAfterStop,
+    Event::TakeoverAfterLoss,
+    Event::Outage,
+];
+
 /// A kind of scenario.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Kind {
@@ -55,15 +67,37 @@ pub(crate) enum Kind {
     Schedulers,
     /// Either of them, with operators and work that misbehaves. Then the deployments of a crontab.
     Operators,
+    /// Either of them, watched by a monitor.
+    Alerts,
 }
 
 impl Kind {
+    /// Returns the flag that selects it, besides `--jobs`.
+    pub(crate) fn flag(self) -> Option<&'static str> {
+        match self {
+            Self::Cron => None,
+            Self::Schedulers => Some("--schedulers"),
+            Self::Operators => Some("--operators"),
+            Self::Alerts => Some("--alerts"),
+        }
+    }
+
     fn expects(self, event: Event) -> bool {
         let needs_schedulers = ONLY_WITH_SCHEDULERS.contains(&event) || WITH_CHILDREN.contains(&event);
         match self {
-            Self::Cron => event < FIRST_WITH_OPERATORS && !needs_schedulers,
+            Self::Alerts => WITH_ALERTS.contains(&event) || ALSO_WITH_ALERTS.contains(&event),
+            Self::Cron => event < *WITH_ALERTS.start() && !needs_schedulers,
             Self::Operators => event >= FIRST_WITH_OPERATORS || ALSO_WITH_OPERATORS.contains(&event),
             Self::Schedulers => needs_schedulers || ALSO_WITH_SCHEDULERS.contains(&event),
+        }
+    }
+
+    /// Returns within how many scenarios each of its events must occur.
+    fn all_events_in(self) -> usize {
+        match self {
+            Self::Cron | Self::Schedulers => ALL_EVENTS_IN,
+            Self::Operators => ALL_OPERATOR_EVENTS_IN,
+            Self::Alerts => ALL_ALERT_EVENTS_IN,
         }
     }
 }
@@ -95,6 +129,10 @@ pub(crate) fn run(
             play(Plan::of_schedulers(seed, periods.unwrap_or(SCHEDULER_PERIODS))?, check::schedulers::verify)?
         }
         Kind::Operators => (String::new(), run_operators(seed, periods.unwrap_or(OPERATOR_PERIODS))?),
+        Kind::Alerts => {
+            let plan = Rc::new(alerts::Plan::of(seed));
+            (plan.to_string(), alerts::run(&plan)?)
+        }
     };
     let mut hasher = DefaultHasher::new();
     hasher.write(events.as_bytes());
@@ -157,8 +195,7 @@ pub(crate) fn report(
     let counts: Vec<_> = expected().map(|event| format!("{event:?} {}", total.of(*event))).collect();
     println!("events: {}", counts.join(", "));
     let missing: Vec<_> = expected().filter(|event| total.of(**event) == 0).collect();
-    let enough = if matches!(kind, Kind::Operators) { ALL_OPERATOR_EVENTS_IN } else { ALL_EVENTS_IN };
-    let is_vacuous = scenarios >= enough && !missing.is_empty();
+    let is_vacuous = scenarios >= kind.all_events_in() && !missing.is_empty();
     if is_vacuous {
         println!("these events never occurred: {missing:?}");
     }

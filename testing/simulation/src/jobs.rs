@@ -4,9 +4,10 @@
 //! link to the store injects the faults. The [checker](check) then reads only the plan and the [`log`], and
 //! takes its periods from a calendar that shares no code with the library.
 //!
-//! The scenarios of [`operators`] and of [`deployments`] share the store, its links and the model of `leasehold cron`, and
-//! have their own plans and checks.
+//! The scenarios of [`operators`], [`deployments`] and [`alerts`] share the store, its links and the model of
+//! `leasehold cron`, and have their own plans and checks.
 
+pub mod alerts;
 mod calendar;
 pub mod check;
 mod cron;

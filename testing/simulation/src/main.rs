@@ -28,6 +28,7 @@ const ALL_POINTS_IN: usize = 500;
 
 /// Simulates hosts that contend for locks in Redis under injected faults.
 #[derive(Debug, Parser)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 struct Args {
     /// Number of scenarios to run.
     #[arg(long, alias = "stories", default_value_t = 500)]
@@ -56,6 +57,9 @@ struct Args {
     /// Lets operators pause, forget, trigger, break and edit a job whose work misbehaves, and deploy versions of a crontab.
     #[arg(long, requires = "jobs", conflicts_with = "schedulers")]
     operators: bool,
+    /// Lets a monitor watch jobs that fail, hang, lose their schedulers or are edited, and checks its alerts.
+    #[arg(long, requires = "jobs", conflicts_with_all = ["schedulers", "operators", "periods"])]
+    alerts: bool,
 }
 
 /// The result of one scenario.
@@ -77,10 +81,14 @@ struct Summary {
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    let kind = match (args.operators, args.schedulers) {
-        (true, _) => Kind::Operators,
-        (false, true) => Kind::Schedulers,
-        (false, false) => Kind::Cron,
+    let kind = if args.alerts {
+        Kind::Alerts
+    } else if args.operators {
+        Kind::Operators
+    } else if args.schedulers {
+        Kind::Schedulers
+    } else {
+        Kind::Cron
     };
     let Some(seed) = args.replay else {
         let until = args.seconds.map_or(Until::Count(args.scenarios), Until::after);
@@ -89,8 +97,7 @@ fn main() -> ExitCode {
         }
         let mut flags = vec!["--jobs".to_owned()];
         flags.extend(args.periods.map(|periods| format!("--periods={periods}")));
-        flags.extend(args.schedulers.then(|| "--schedulers".to_owned()));
-        flags.extend(args.operators.then(|| "--operators".to_owned()));
+        flags.extend(kind.flag().map(str::to_owned));
         return job_runs::report(run_all(args.seed, &until, &flags), kind, &flags);
     };
     random::seed(seed);

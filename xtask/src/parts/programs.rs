@@ -60,6 +60,10 @@ pub(super) fn simulation(session: &mut Session<'_>) -> Result<()> {
     run_optimized(session, "leasehold-simulation", "--scenarios 500")
 }
 
+pub(super) fn alert_simulation(session: &mut Session<'_>) -> Result<()> {
+    run_optimized(session, "leasehold-simulation", "--jobs --alerts --scenarios 500")
+}
+
 /// Builds the executables and native libraries, and returns whether that succeeded.
 pub(super) fn build_programs(session: &mut Session<'_>) -> Result<bool> {
     let build = session.context.cargo(&format!("{BUILD} {WORKSPACE_FEATURES}"))?;

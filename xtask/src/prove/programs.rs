@@ -26,7 +26,8 @@ pub(super) fn simulation(job: &mut Job) -> Result<bool> {
 
 /// Runs each kind of scenario in turn. The kinds share the time.
 pub(super) fn job_simulation(job: &mut Job) -> Result<bool> {
-    const KINDS: [&[&str]; 3] = [&["--jobs"], &["--jobs", "--schedulers"], &["--jobs", "--operators"]];
+    const KINDS: [&[&str]; 4] =
+        [&["--jobs"], &["--jobs", "--schedulers"], &["--jobs", "--operators"], &["--jobs", "--alerts"]];
     let program = job.build_test_program("leasehold-simulation")?;
     let mut passed = true;
     for flags in KINDS {

@@ -8,6 +8,7 @@ use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Clock, MemoryStore};
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use super::link::Link;
 use super::log::{Log, Outcome, Process};
@@ -118,4 +119,17 @@ async fn supervise(program: Program, link: Arc<Link>) {
             process.ended_at = now;
         }
     });
+}
+
+/// Runs a schedule, and calls `stop` once the program is `stopping`.
+pub(super) async fn until_stopped<T>(
+    mut schedule: impl Future<Output = T> + Unpin,
+    stopping: &CancellationToken,
+    stop: impl FnOnce(),
+) -> T {
+    if let Some(returned) = stopping.run_until_cancelled(&mut schedule).await {
+        return returned;
+    }
+    stop();
+    schedule.await
 }

@@ -10,7 +10,7 @@ use leasehold::{Leasehold, Ledger as _, Marker, MarkerKind};
 use super::fleet::World;
 
 /// Every scenario ends its pauses sooner.
-const LIFETIME: Duration = Duration::from_secs(300);
+const LIFETIME: Duration = Duration::from_secs(3600);
 
 /// Pauses a job, with effect from the moment of the call.
 pub(super) async fn begin(world: &World, client: &Leasehold, job: &str) -> Result<(), Box<dyn Error>> {

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_util::future::join;
-use leasehold::Leasehold;
-use leasehold::jobs::schedule::{Occasion, ScheduledJob, Scheduler, Table, TableLine};
+use leasehold::jobs::schedule::{CrontabFile, Occasion, ScheduledJob, Scheduler, Table, TableLine};
+use leasehold::{Leasehold, LockName};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::timeout;
@@ -28,9 +28,17 @@ pub(in crate::jobs) trait Setup: 'static {
     /// Resolves the lines of a version as the command does.
     fn entries(&self, version: usize, link: &Arc<Link>) -> Result<Vec<Entry<Self::Command>>, Box<dyn Error>>;
 
+    /// Returns the names of a version's lines that are commented out.
+    fn commented_out(&self, _version: usize) -> &[String] {
+        &[]
+    }
+
     fn note_load(&self, version: usize, occasion: Occasion);
 
     fn note_end(&self, end: LoadEnd);
+
+    /// Takes a sentence that the keeper has logged.
+    fn note_log(&self, _text: &str) {}
 }
 
 /// A resolved line of the crontab.
@@ -182,10 +190,14 @@ impl<S: Setup> Daemon<S> {
 
     fn load(&mut self, version: usize, occasion: Occasion) -> Result<(), Box<dyn Error>> {
         let entries = self.setup.entries(version, &self.link)?;
-        let lines = self.table.load(entries, occasion, self.client.clock().wall_micros());
+        let names = self.setup.commented_out(version).iter().map(|name| LockName::parse(name));
+        self.table.set_file(CrontabFile { commented_out: names.collect::<Result<_, _>>()?, config: None });
+        let of_file = if entries.is_empty() { Occasion::EmptyFile } else { occasion };
+        let lines = self.table.load(entries, of_file, self.client.clock().wall_micros());
         let keeper = self.table.keeper();
         let client = self.client.clone();
-        self.tasks.spawn_local(async move { keeper.run(&client, |_| {}).await });
+        let setup = self.setup.clone();
+        self.tasks.spawn_local(async move { keeper.run(&client, |text| setup.note_log(text)).await });
         for (Entry { job, line }, progress) in lines {
             let mut scheduler = Scheduler::new(self.client.clone(), job, progress, |_| {})?;
             let children = Rc::new(Children::new(line, self.pids.clone()));

@@ -18,7 +18,7 @@ use super::journal::{Ending, Process, Run};
 use super::plan::{Incident, OVERDUE, PERIOD, Plan, SECOND, Starter};
 use super::stage::Stage;
 use crate::jobs::cron::{self, Command, Kill, Started};
-use crate::jobs::fleet::{duration, millis};
+use crate::jobs::fleet::{duration, millis, until_stopped};
 use crate::jobs::link::Link;
 
 pub(super) const NAME: &str = "report";
@@ -132,7 +132,7 @@ impl Program {
             (true, false) => {
                 let stop = StopHandle::new();
                 let job = job.job(client).catch_up(catch_up).stopped_by(&stop);
-                self.until_retired(Box::pin(job.schedule(work)), || stop.stop()).await?;
+                until_stopped(Box::pin(job.schedule(work)), &self.retired, || stop.stop()).await?;
             }
             (true, true) => {
                 let options = schedule::Options { catch_up: Some(catch_up), ..schedule::Options::default() };
@@ -142,7 +142,7 @@ impl Program {
                         self.work_to_the_end(run).await;
                     }
                 };
-                self.until_retired(Box::pin(runs), || schedule.stop()).await;
+                until_stopped(Box::pin(runs), &self.retired, || schedule.stop()).await;
             }
             (false, false) => Box::pin(self.line()?.call(client)).await?,
             (false, true) => {
@@ -155,19 +155,6 @@ impl Program {
             }
         }
         Ok(())
-    }
-
-    /// Runs a schedule, and calls `stop` when the process is retired.
-    async fn until_retired<T>(
-        &self,
-        mut schedule: impl Future<Output = T> + Unpin,
-        stop: impl FnOnce(),
-    ) -> T {
-        if let Some(returned) = self.retired.run_until_cancelled(&mut schedule).await {
-            return returned;
-        }
-        stop();
-        schedule.await
     }
 
     /// Does the work as a binding does that cannot interrupt it.

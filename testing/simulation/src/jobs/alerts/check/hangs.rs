@@ -1,0 +1,86 @@
+//! The second rule: a run that hangs is reported, and one that is merely slow is not.
+
+use super::job::{Job, overlaps};
+use super::{DEADLINE, DELAY, GRACE, PROMPT, Problem, REQUESTS};
+use crate::jobs::alerts::journal::{Ending, News, Run};
+use crate::jobs::alerts::plan::TTL;
+use crate::jobs::calendar::HOUR;
+use crate::jobs::check::{Event, Tally};
+
+/// A limit that a run must not outlast.
+struct Limit {
+    text: &'static str,
+    event: Event,
+    news: &'static [News],
+    /// An alert is false before this time.
+    earliest: i64,
+    /// An alert is due if the run lasts until this time.
+    latest: i64,
+}
+
+pub(super) fn problems(job: &Job<'_>, tally: &mut Tally) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for run in &job.runs {
+        // The store shows a run until its lease has expired.
+        let shown_until = run.to + if matches!(run.ending, Ending::Killed | Ending::Lost) { TTL } else { 0 };
+        let limits = [Some(blocking_limit(job, run)), time_limit(job, run)];
+        for Limit { text, event, news, earliest, latest } in limits.into_iter().flatten() {
+            if earliest >= shown_until {
+                continue;
+            }
+            // A run that an outage has cost its lease is no longer the job's, even if its work goes on.
+            let is_due = job.postpone(earliest, latest) < run.to && !job.may_be_unrecorded(run);
+            tally.add_if(event, is_due);
+            let report_by = if is_due { Some(latest) } else { None };
+            problems.push(Problem { text, firing: run.firing, news, since: earliest, report_by });
+        }
+    }
+    problems
+}
+
+/// Returns the durations of the successes before a run, oldest first.
+fn earlier_durations(job: &Job<'_>, run: &Run) -> Vec<i64> {
+    job.successes().filter(|ok| ok.to <= run.from).map(|ok| ok.to - ok.from).collect()
+}
+
+/// A run may block a firing for ten minutes, or until it has taken twice as long as the last success.
+fn blocking_limit(job: &Job<'_>, run: &Run) -> Limit {
+    let schedule = job.line.schedule;
+    let twice = run.from + 2 * earlier_durations(job, run).last().unwrap_or(&0);
+    let first_blocked = schedule.after(run.firing.max(run.from - job.margin));
+    // A firing within a minute of the run's start does not count, nor does one that a pause has skipped.
+    let pauses = job.pauses.iter().filter(|pause| overlaps(pause, run.from, run.to)).map(|pause| pause.end);
+    let surely_blocked = schedule.after(pauses.fold(run.from + PROMPT, i64::max) + job.margin);
+    Limit {
+        text: "has a run that blocks later firings",
+        event: Event::HangThatBlocks,
+        news: &[News::Missed],
+        earliest: (first_blocked + DEADLINE - job.margin).max(twice - REQUESTS),
+        latest: (surely_blocked + DEADLINE + job.margin).max(twice) + DELAY,
+    }
+}
+
+/// A run may last until `at_most`, or else for an hour and four times as long as the longest recent success.
+fn time_limit(job: &Job<'_>, run: &Run) -> Option<Limit> {
+    if job.line.at_most > 0 {
+        let limit = run.from + job.line.at_most;
+        return Some(Limit {
+            text: "has a run that outlasts at_most",
+            event: Event::HangBeyondAtMost,
+            news: &[News::Failed, News::Missed],
+            earliest: limit + REQUESTS,
+            // A run that has lost its lease at the limit has failed, which `--alert-after` may hold back.
+            latest: if job.plan.alert_after == 1 { limit + GRACE } else { i64::MAX },
+        });
+    }
+    // The last success is always recent, and any other may be.
+    let durations = earlier_durations(job, run);
+    let limit = |duration: i64| run.from + HOUR.max(4 * duration);
+    Some(Limit {
+        text: "has a run that takes far longer than usual",
+        event: Event::HangWithoutLimit,
+        news: &[News::Missed],
+        earliest: limit(*durations.last()?) - REQUESTS,
+        latest: limit(*durations.iter().max()?) + DELAY,
+    })
+}

@@ -1,0 +1,106 @@
+//! Stands for `leasehold serve` with a webhook: it probes the store, reads the list of jobs, and sends what the library
+//! finds due.
+
+use std::cell::RefCell;
+
+use futures_util::future::join;
+use leasehold::Leasehold;
+use leasehold::config::Config;
+use leasehold::jobs::alerts::{AlertSettings, Alerts, Availability, Event, Sample};
+use leasehold::jobs::list::{self, Index, JobStatus};
+
+use super::crontab::SECOND;
+use super::journal::{Message, News};
+use super::stage::Stage;
+use crate::jobs::fleet::duration;
+
+const PROBE_INTERVAL: i64 = 5 * SECOND;
+/// The longest pause between two reads of the list.
+const MAX_PAUSE: i64 = 30 * SECOND;
+/// How often the monitor looks at the store during a lull.
+const LOOKS_PER_LULL: i64 = 6;
+
+struct Monitor<'a> {
+    stage: &'a Stage,
+    client: &'a Leasehold,
+    config: &'a Config,
+    availability: RefCell<Availability>,
+}
+
+/// Runs forever.
+pub(super) async fn run(stage: &Stage, client: &Leasehold, config: &Config) {
+    let monitor = Monitor { stage, client, config, availability: RefCell::default() };
+    join(monitor.watch_store(), monitor.watch_jobs()).await;
+}
+
+impl Monitor<'_> {
+    /// Sleeps for this long, or longer during a lull.
+    async fn pause(&self, time: i64) {
+        let now = self.stage.now();
+        let until = match self.stage.plan.timeline.lulls.iter().find(|lull| lull.contains(&now)) {
+            Some(lull) => lull.end.min(now + (lull.end - lull.start) / LOOKS_PER_LULL),
+            None => now + time,
+        };
+        self.stage.sleep_until(until).await;
+    }
+
+    async fn watch_store(&self) {
+        let clock = self.client.clock();
+        loop {
+            let began = self.stage.now();
+            let at = clock.wall_micros();
+            let probe = Index::read(self.client, self.config, None).await;
+            if probe.is_err() {
+                self.availability.borrow_mut().note_failure();
+            }
+            self.pause(PROBE_INTERVAL).await;
+            let mut availability = self.availability.borrow_mut();
+            let result = probe.map(drop).map_err(|error| error.to_string());
+            availability.count(result, at, duration(self.stage.now() - began));
+            availability.settle(clock.wall_micros());
+        }
+    }
+
+    async fn watch_jobs(&self) {
+        let mut alerts = Alerts::new(self.settings(), self.client.clock().wall_micros());
+        let mut jobs = Vec::new();
+        loop {
+            // As in `serve`, a read that fails leaves everything to the next.
+            drop(Box::pin(self.sample(&mut alerts, &mut jobs)).await);
+            // Some reads follow each other closely, to catch what is true only for a moment.
+            let pause = if fastrand::u8(..3) == 0 { SECOND } else { fastrand::i64(SECOND..=MAX_PAUSE) };
+            self.pause(pause).await;
+        }
+    }
+
+    fn settings(&self) -> AlertSettings {
+        let threshold = format!("*={}", self.stage.plan.alert_after).parse();
+        AlertSettings { thresholds: threshold.into_iter().collect(), ..AlertSettings::default() }
+    }
+
+    /// Replaces the `jobs` of the last read, and sends the changes.
+    async fn sample(&self, alerts: &mut Alerts, jobs: &mut Vec<JobStatus>) -> leasehold::Result<()> {
+        let Self { stage, client, config, availability } = self;
+        let index = Index::read(client, config, None).await?.remember(jobs);
+        let at = client.clock().wall_micros();
+        let names = index.names().cloned().collect();
+        *jobs = Box::pin(index.jobs(client, config, &names)).await?;
+        let retired = list::retirements(client, &alerts.unlisted(jobs)).await?;
+        let store = availability.borrow().state();
+        for change in alerts.changes(Sample { at, jobs, retired: &retired, store }) {
+            if let Some(notice) = change.notice {
+                let news = match notice.event {
+                    Event::Failed => News::Failed,
+                    Event::Missed => News::Missed,
+                    Event::Overdue => News::Overdue,
+                    Event::Recovered if notice.retirement.is_some() => News::Retired,
+                    Event::Recovered => News::Succeeded,
+                };
+                let message = Message { at: stage.now(), job: change.job.to_string(), news };
+                stage.journal.borrow_mut().messages.push(message);
+            }
+            alerts.record(change.job, change.reported);
+        }
+        Ok(())
+    }
+}
