@@ -57,6 +57,7 @@ def test_a_job_fails_becomes_overdue_and_recovers(serve, cli, webhook):
         rf"job backup is overdue since {TIME} \(limit 1s\): it has never succeeded; .*: exit", overdue["text"]
     )
     assert re.fullmatch(f"job backup has recovered: it last succeeded on {host} at {TIME}", recovered["text"])
+    assert recovered["closed_by"] == "success"
 
 
 def test_a_problem_is_repeated_until_it_ends_and_never_has_the_output(serve, cli, webhook):
@@ -75,10 +76,53 @@ def test_a_problem_is_repeated_until_it_ends_and_never_has_the_output(serve, cli
     assert [webhook.next_event(), webhook.next_event()] == [("b", "failed")] * 2
 
 
-def test_reminders_need_a_webhook(cli):
-    result = cli("serve", "--listen", "127.0.0.1:0", "--notify-repeat", "1h")
+@pytest.mark.parametrize("flag", ["--notify-repeat=1h", "--alert-after=a=3"])
+def test_reminders_and_thresholds_need_a_receiver(cli, flag):
+    result = cli("serve", "--listen", "127.0.0.1:0", flag)
     assert result.returncode == 64
     assert "--notify-url" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("value", "error"),
+    [("3", "expected PATTERN=N"), ("=3", "invalid lock name pattern")]
+    + [(value, "expected a count from 1") for value in ["a=", "a=0", "a=-1", "a=3m", "a=99999999999"]],
+)
+def test_an_invalid_threshold_is_refused(cli, value, error):
+    result = cli("serve", "--listen", "127.0.0.1:0", "--notify-command", "true", "--alert-after", value)
+    assert result.returncode == 64
+    assert error in result.stderr
+
+
+def test_a_job_with_a_threshold_fails_only_after_that_many_failures(serve, cli, webhook):
+    sender(serve, webhook, "--alert-after", "*=3", "--alert-after", "strict=1")
+    for command in ["false", "true", "false", "false"]:
+        run(cli, "flaky", command)
+    run(cli, "strict", "false")
+    assert webhook.next_event() == ("strict", "failed")
+    run(cli, "flaky", "false")
+    failed = webhook.next()
+    assert (failed["job"]["name"], failed["event"], failed["job"]["failures_in_a_row"]) == ("flaky", "failed", 3)
+
+
+def test_a_retirement_ends_an_alert_with_the_same_id_on_the_next_server(serve, cli, webhook):
+    first = sender(serve, webhook)
+    run(cli, "a", "false")
+    failed = webhook.next()
+    webhook.status = lambda _: HANG
+    assert cli("pause", "a", "--for", "1h").returncode == cli("jobs", "retire", "a").returncode == 0
+    closed = webhook.next()
+    assert (closed["event"], closed["closed_by"]) == ("recovered", "retirement")
+    assert (closed["job"]["name"], closed["retirement_reason"]) == ("a", "operator")
+    assert closed["text"] == "job a was retired by an operator; its alert has ended"
+    assert closed["job"].keys() == failed["job"].keys()
+    webhook.status = lambda _: 200
+    first.stop()
+    sender(serve, webhook)
+    assert webhook.next()["id"] == closed["id"]
+    assert cli("resume", "a").returncode == 0
+    run(cli, "a", "false")
+    assert webhook.next_event() == ("a", "failed")
 
 
 @pytest.mark.full

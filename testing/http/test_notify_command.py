@@ -160,6 +160,17 @@ def test_a_command_that_hangs_is_killed_with_its_children_and_retried(serve, cli
     assert server.stop() == 0
 
 
+@pytest.mark.full
+def test_a_server_whose_command_keeps_failing_hands_its_events_to_another(serve, cli, inbox):
+    first = sender(serve, "false")
+    serve("--notify-command", inbox.command)
+    run(cli, "a", "false")
+    until(lambda: "cannot notify" in first.stderr())
+    assert cli("jobs", "retire", "a").returncode == 0
+    until(inbox.accepted.read_text, 3 * TIMEOUT)
+    assert [each["event"] for each in inbox.wait_for(2)] == ["failed", "recovered"]
+
+
 @pytest.mark.parametrize(
     ("flags", "error"),
     [

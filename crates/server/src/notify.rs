@@ -160,7 +160,7 @@ impl Notifier {
     }
 
     async fn add_changes(&self, list: &JobList, outbox: &mut Outbox) -> Result<()> {
-        let retired = list::retired(&self.client, &outbox.alerts().unlisted(&list.jobs)).await?;
+        let retired = list::retirements(&self.client, &outbox.alerts().unlisted(&list.jobs)).await?;
         let store = self.availability.lock().ignore_poison().state();
         outbox.add(Sample { at: list.at, jobs: &list.jobs, retired: &retired, store });
         Ok(())

@@ -12,9 +12,10 @@ use std::time::Duration;
 use leasehold_core::LockName;
 
 pub use self::availability::{Availability, Outage, StoreEvent, StoreState};
+use self::rules::Comparison;
 pub use self::rules::{Event, Notice, Reported};
 pub use self::threshold::Threshold;
-use super::list::JobStatus;
+use super::list::{JobStatus, RetiredJob};
 
 /// The operator's choices.
 #[derive(Debug, Clone, Default)]
@@ -33,7 +34,7 @@ pub struct Sample<'a> {
     /// The jobs in the list.
     pub jobs: &'a [JobStatus],
     /// Those of the [unlisted](Alerts::unlisted) jobs that were retired.
-    pub retired: &'a [LockName],
+    pub retired: &'a [RetiredJob],
     /// What the probes have shown of the store.
     pub store: StoreState,
 }
@@ -75,7 +76,7 @@ impl Alerts {
         self.jobs.iter().filter(|(_, reported)| reported.has_problem()).map(|(job, _)| job)
     }
 
-    /// Returns the jobs with an open alert that are not among `listed`.
+    /// Returns the jobs with an open alert that are not among `listed`. Such an alert stays open unless its job was retired.
     #[must_use]
     pub fn unlisted(&self, listed: &[JobStatus]) -> Vec<LockName> {
         let listed: BTreeSet<_> = listed.iter().map(|job| &job.name).collect();
@@ -85,22 +86,31 @@ impl Alerts {
     /// Returns the changes that a sample calls for. Those of one job are in order, and each builds on the one before.
     #[must_use]
     pub fn changes(&self, sample: Sample<'_>) -> Vec<Change> {
-        // The problems of a job that has left the list are cleared, so that those of a job that returns are reported.
-        let cleared = Reported { at: sample.at, ..Reported::default() };
-        let unlisted = self.unlisted(sample.jobs).into_iter();
-        let mut changes: Vec<_> =
-            unlisted.map(|job| Change { job, notice: None, reported: cleared }).collect();
+        let mut changes = Vec::new();
+        for retired in sample.retired {
+            if self.jobs.get(&retired.name).is_some_and(Reported::has_problem) {
+                let notice = Notice { retirement: Some(retired.reason), ..Notice::first(Event::Recovered) };
+                let reported = Reported { at: sample.at, ..Reported::default() };
+                changes.push(Change { job: retired.name.clone(), notice: Some(notice), reported });
+            }
+        }
         for job in sample.jobs {
             let never = Reported { at: self.since, ..Reported::default() };
-            let mut old = self.jobs.get(&job.name).copied().unwrap_or(never);
-            while let Some((notice, reported)) = rules::next(job, old, self.settings.repeat) {
+            let mut comparison = Comparison {
+                job,
+                old: self.jobs.get(&job.name).copied().unwrap_or(never),
+                threshold: Threshold::of(job.name.as_str(), &self.settings.thresholds),
+                repeat: self.settings.repeat,
+                store: sample.store,
+            };
+            while let Some((notice, reported)) = comparison.next() {
                 if sample.store.may_explain(job)
                     && notice.is_some_and(|notice| notice.is_for_missing_start(job))
                 {
                     break;
                 }
                 changes.push(Change { job: job.name.clone(), notice, reported });
-                old = reported;
+                comparison.old = reported;
             }
         }
         changes

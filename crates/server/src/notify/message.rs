@@ -3,12 +3,11 @@
 use leasehold::config::exact;
 use leasehold::history::EndedRun;
 use leasehold::jobs::alerts::{Event, Notice, Outage, Sample, StoreEvent};
-use leasehold::jobs::list::JobStatus;
+use leasehold::jobs::list::{JobStatus, RetireReason};
 use leasehold::{Leasehold, LockName};
 use leasehold_query::format::{humanize, micros, sanitize, utc_seconds};
-use leasehold_query::jobs::{JobOutput, describe_blocker, describe_failure};
+use leasehold_query::jobs::{JobOutput, describe_failure, describe_missed, describe_retire_hint};
 use leasehold_query::json::{Time, V1};
-use leasehold_query::skips;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -33,23 +32,32 @@ impl Message {
         name: &LockName,
         sample: Sample<'_>,
     ) -> Option<Self> {
+        if let Some(retired) = sample.retired.iter().find(|retired| retired.name == *name) {
+            return Some(Self::of_job(client, id, notice, &retired.status(sample.at)));
+        }
         let job = sample.jobs.iter().find(|job| job.name == *name)?;
         Some(Self::of_job(client, id, notice, job))
     }
 
     fn of_job(client: &Leasehold, id: String, notice: Notice, job: &JobStatus) -> Self {
-        let Notice { event, is_reminder } = notice;
+        let Notice { event, is_reminder, retirement } = notice;
         let prefix = if is_reminder { "reminder: " } else { "" };
         let namespace = client.namespace();
         let separator = if namespace.is_empty() { "" } else { ":" };
         let origin = job.origin.as_ref().map(|origin| format!(" ({origin})")).unwrap_or_default();
-        let text = sanitize(&format!(
-            "{prefix}job {namespace}{separator}{}{origin} {}",
-            job.name,
-            describe(event, job)
-        ));
+        let news = match retirement {
+            Some(reason) => format!("{}; its alert has ended", describe_retirement(reason)),
+            None => describe(event, job),
+        };
+        let text = sanitize(&format!("{prefix}job {namespace}{separator}{}{origin} {news}", job.name));
         let job = JobOutput::new(job, client.store());
-        let json = json!({"v": V1, "id": id, "event": event, "reminder": is_reminder, "namespace": namespace, "job": job});
+        let mut json = json!({"v": V1, "id": id, "event": event, "reminder": is_reminder, "namespace": namespace, "job": job});
+        if let Some(reason) = retirement {
+            json["closed_by"] = json!("retirement");
+            json["retirement_reason"] = json!(reason);
+        } else if event == Event::Recovered {
+            json["closed_by"] = json!("success");
+        }
         Self { id, text, json }
     }
 
@@ -92,6 +100,16 @@ impl Message {
     }
 }
 
+fn describe_retirement(reason: RetireReason) -> String {
+    match reason {
+        RetireReason::Operator => "was retired by an operator".to_owned(),
+        RetireReason::Unknown => "was retired".to_owned(),
+        RetireReason::LineRemoved | RetireReason::LineCommentedOut | RetireReason::CanaryWithdrawn => {
+            format!("was retired, because {reason}")
+        }
+    }
+}
+
 /// Returns a sentence without its subject, which is the job.
 fn describe(event: Event, job: &JobStatus) -> String {
     let place_and_time = |run: &EndedRun| {
@@ -104,25 +122,19 @@ fn describe(event: Event, job: &JobStatus) -> String {
         Some(run) => format!("it last succeeded {}", place_and_time(run)),
         None => "it has never succeeded".to_owned(),
     };
+    let hint = describe_retire_hint(job).map(|hint| format!("; {hint}")).unwrap_or_default();
     match event {
-        Event::Failed => format!("has failed{}", failure.unwrap_or_default()),
-        Event::Missed => {
-            let due = job.blocked_by().map(|blocker| blocker.firing).or_else(|| job.due_since());
-            let due = due.and_then(utc_seconds).unwrap_or_default();
-            let why = match (describe_blocker(job), &job.last_skip) {
-                (Some(blocker), _) => blocker,
-                (None, Some(skip)) => skips::describe(&skip.reason),
-                (None, None) => "no scheduler has started it".to_owned(),
-            };
-            format!("has missed its firing at {due} ({why}): {success}")
-        }
+        Event::Failed => format!("has failed{}{hint}", failure.unwrap_or_default()),
+        Event::Missed => format!("{}: {success}{hint}", describe_missed(job)),
         Event::Recovered => format!("has recovered: {success}"),
         Event::Overdue => {
             let since = job.overdue_at.and_then(utc_seconds).unwrap_or_default();
             let limit = exact(job.overdue_limit.unwrap_or_default());
-            let failure = failure.filter(|_| job.has_failed() || job.is_retrying());
-            let failure = failure.map(|text| format!("; its last run failed{text}")).unwrap_or_default();
-            format!("is overdue since {since} (limit {limit}): {success}{failure}")
+            let failure = match failure {
+                Some(text) if job.has_failed() || job.is_retrying() => format!("; its last run failed{text}"),
+                _ => String::new(),
+            };
+            format!("is overdue since {since} (limit {limit}): {success}{failure}{hint}")
         }
     }
 }

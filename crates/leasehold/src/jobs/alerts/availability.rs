@@ -45,6 +45,14 @@ impl StoreState {
             Self::SteadySince(since) => job.at < since,
         }
     }
+
+    /// Returns whether an outage may be why nothing started at a wall-clock time in the past.
+    pub(super) fn may_explain_time(self, time: u64) -> bool {
+        match self {
+            Self::Unknown | Self::Unsteady => true,
+            Self::SteadySince(since) => time < since,
+        }
+    }
 }
 
 /// Failures with less than a minute between them. They add up, so that a store that comes and goes is reported too.

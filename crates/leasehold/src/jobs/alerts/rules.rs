@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::availability::StoreState;
 use crate::history::micros;
-use crate::jobs::list::JobStatus;
+use crate::jobs::list::{JobStatus, RetireReason};
 
 /// Two readings of one failure's time may differ by this much, because some stores report ages in whole seconds.
 const TIME_TOLERANCE: Duration = Duration::from_secs(2);
@@ -40,14 +41,20 @@ pub struct Notice {
     pub event: Event,
     /// Whether the receiver has had this event before.
     pub is_reminder: bool,
+    /// Why the job was retired, if that has ended its alert.
+    pub retirement: Option<RetireReason>,
 }
 
 impl Notice {
+    pub(super) fn first(event: Event) -> Self {
+        Self { event, is_reminder: false, retirement: None }
+    }
+
     /// Returns whether it reports only that a firing or a retry has not started, which none can while the store is down.
     pub(super) fn is_for_missing_start(self, job: &JobStatus) -> bool {
         match self.event {
             Event::Missed => true,
-            Event::Failed => job.last_failure.as_ref().is_some_and(|run| run.retry_within.is_some()),
+            Event::Failed => had_retry_left(job),
             Event::Overdue | Event::Recovered => false,
         }
     }
@@ -74,47 +81,125 @@ impl Reported {
     pub fn has_problem(&self) -> bool {
         self.failed || self.overdue || self.missed
     }
+}
 
-    /// Returns whether the job has failed since, even if it has succeeded again. A failure with a retry left does not count.
-    fn lacks_failure_of(&self, job: &JobStatus) -> bool {
-        let last = job.last_failure.as_ref().filter(|run| run.retry_within.is_none());
-        last.filter(|run| run.ago < MAX_FAILURE_AGE).is_some_and(|run| {
-            let ended = job.at.saturating_sub(micros(run.ago));
-            let tolerance = micros(TIME_TOLERANCE);
-            ended > self.at + tolerance || (ended + tolerance > self.at && self.failure_ms != Some(run.ms))
-        })
+/// A job, and all that decides its next notification.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Comparison<'a> {
+    pub(super) job: &'a JobStatus,
+    pub(super) old: Reported,
+    /// How many of its firings must fail in a row.
+    pub(super) threshold: u32,
+    /// The time between reminders.
+    pub(super) repeat: Option<Duration>,
+    pub(super) store: StoreState,
+}
+
+impl Comparison<'_> {
+    /// Returns the next change of what the receiver knows, and the notification to send for it, if any.
+    pub(super) fn next(&self) -> Option<(Option<Notice>, Reported)> {
+        let Self { job, old, .. } = *self;
+        let failed = job.has_failed() && !self.is_held_back();
+        // A pause gives a job more time, but only a success ends an alert.
+        let overdue = job.is_overdue() || (old.overdue && job.is_excused());
+        let missed = self.is_missing() || (old.missed && !self.has_caught_up());
+        let failure_ms = job.last_failure.as_ref().map(|run| run.ms);
+        let now = Reported { at: job.at, failure_ms, ..old };
+        let first = |event| Some(Notice::first(event));
+        let has_recovered = old.has_problem() && !failed && !overdue && !missed && self.has_succeeded();
+        let recovery = (first(Event::Recovered), Reported { at: job.at, failure_ms, ..Reported::default() });
+        if job.is_paused() {
+            return if has_recovered { Some(recovery) } else { None };
+        }
+        if !old.failed && (failed || self.has_unreported_failure()) {
+            Some((first(Event::Failed), Reported { failed: true, missed: old.missed && missed, ..now }))
+        } else if overdue && !old.overdue {
+            Some((first(Event::Overdue), Reported { overdue, ..now }))
+        } else if !old.has_problem() && (missed || self.has_unreported_miss()) {
+            Some((first(Event::Missed), Reported { missed: true, ..now }))
+        } else if has_recovered {
+            Some(recovery)
+        } else if old.overdue && !overdue && (old.failed || missed) {
+            Some((None, Reported { overdue, missed, ..now }))
+        } else {
+            let event = self.reminder()?;
+            Some((Some(Notice { is_reminder: true, ..Notice::first(event) }), now))
+        }
+    }
+
+    fn reminder(&self) -> Option<Event> {
+        let Self { job, old, .. } = *self;
+        if job.at.saturating_sub(old.at) < micros(self.repeat?) {
+            None
+        } else if job.is_overdue() {
+            Some(Event::Overdue)
+        } else if old.failed && job.has_failed() {
+            Some(Event::Failed)
+        } else if self.is_missing() {
+            Some(Event::Missed)
+        } else {
+            None
+        }
+    }
+
+    /// Returns whether the job has failed, but too few times in a row. An older client does not count them.
+    fn is_held_back(&self) -> bool {
+        let is_too_few = |count| self.threshold > 1 && count < self.threshold;
+        self.job.has_failed() && self.job.failures_in_a_row().is_some_and(is_too_few)
+    }
+
+    /// Returns whether the job has missed a firing, or hangs. Only a failure that is reported stands for that.
+    fn is_missing(&self) -> bool {
+        self.job.has_missed() || (self.is_held_back() && self.job.miss().is_some())
+    }
+
+    /// Returns whether a firing has failed since the last report, even if the job has succeeded again.
+    fn has_unreported_failure(&self) -> bool {
+        let Self { job, old, .. } = *self;
+        let Some(firing) = job.last_failed_firing() else { return false };
+        let is_held_back = firing.in_a_row.is_some_and(|count| count < self.threshold);
+        let is_excused = had_retry_left(job) && self.store.may_explain_time(firing.at);
+        if is_held_back || is_excused || job.at.saturating_sub(firing.at) >= micros(MAX_FAILURE_AGE) {
+            return false;
+        }
+        let tolerance = micros(TIME_TOLERANCE);
+        let is_other_run =
+            !had_retry_left(job) && old.failure_ms != job.last_failure.as_ref().map(|run| run.ms);
+        firing.at > old.at + tolerance || (firing.at + tolerance > old.at && is_other_run)
+    }
+
+    /// Returns whether a firing since the last report has never started, although a later one has.
+    fn has_unreported_miss(&self) -> bool {
+        let Some(passed) = self.job.passed_over() else { return false };
+        passed.firing > self.old.at && !self.store.may_explain_time(passed.firing)
+    }
+
+    /// Returns whether the job has succeeded since `missed` was reported.
+    ///
+    /// One sample may show both that the firing of 12:00 never started and that the one of 12:05 has succeeded. That
+    /// success counts too, although it is older than the report.
+    fn has_caught_up(&self) -> bool {
+        match self.job.passed_over() {
+            Some(passed) if passed.noticed_at >= self.old.at => {
+                self.has_success_since(passed.firing.min(self.old.at))
+            }
+            _ => self.has_success_since(self.old.at),
+        }
+    }
+
+    /// Returns whether a success can end the job's alert. A later firing that only runs or retries cannot.
+    fn has_succeeded(&self) -> bool {
+        let Some(success) = &self.job.last_success else { return false };
+        let is_last_result = self.job.last_failure.as_ref().is_none_or(|failure| success.ago <= failure.ago);
+        !self.job.is_retrying() && (is_last_result || self.has_success_since(self.old.at))
+    }
+
+    fn has_success_since(&self, time: u64) -> bool {
+        let Some(success) = &self.job.last_success else { return false };
+        self.job.at.saturating_sub(micros(success.ago)) + micros(TIME_TOLERANCE) > time
     }
 }
 
-/// Returns the next change of what the receiver knows, and the notification to send for it, if any. `repeat` is the time
-/// between reminders.
-pub(super) fn next(
-    job: &JobStatus,
-    old: Reported,
-    repeat: Option<Duration>,
-) -> Option<(Option<Notice>, Reported)> {
-    let failed = job.has_failed();
-    // A pause gives a job more time, but only a success ends an alert.
-    let overdue = job.is_overdue() || (old.overdue && job.is_excused());
-    let missed = job.has_missed() || (old.missed && job.next_due.is_some_and(|due| due <= old.at));
-    let now = Reported { at: job.at, failure_ms: job.last_failure.as_ref().map(|run| run.ms), ..old };
-    let first = |event| Some(Notice { event, is_reminder: false });
-    if job.is_paused() {
-        None
-    } else if !old.failed && (failed || old.lacks_failure_of(job)) {
-        Some((first(Event::Failed), Reported { failed: true, ..now }))
-    } else if overdue && !old.overdue {
-        Some((first(Event::Overdue), Reported { overdue, ..now }))
-    } else if missed && !old.has_problem() {
-        Some((first(Event::Missed), Reported { missed, ..now }))
-    } else if old.has_problem() && !failed && !overdue && !missed && !job.is_retrying() {
-        Some((first(Event::Recovered), Reported { failed, overdue, missed, ..now }))
-    } else if old.overdue && !overdue {
-        Some((None, Reported { overdue, missed, ..now }))
-    } else {
-        repeat.filter(|repeat| job.at.saturating_sub(old.at) >= micros(*repeat))?;
-        let problems = [(job.is_overdue(), Event::Overdue), (failed, Event::Failed), (missed, Event::Missed)];
-        let (_, event) = problems.into_iter().find(|(has, _)| *has)?;
-        Some((Some(Notice { event, is_reminder: true }), now))
-    }
+fn had_retry_left(job: &JobStatus) -> bool {
+    job.last_failure.as_ref().is_some_and(|run| run.retry_within.is_some())
 }
