@@ -7,6 +7,7 @@
 //! This module does the I/O. The rules are in `decide/scheduler`.
 
 mod conflicts;
+mod departures;
 mod firing;
 mod firing_loop;
 mod inbox;

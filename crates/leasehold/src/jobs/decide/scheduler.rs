@@ -8,8 +8,8 @@
 //! | [`due`] | For how long, and on which terms, does it stand by for a firing? |
 //! | [`placeholder`] | When does it claim the lock for a process, and for how long? |
 //! | [`answer`] | Which firing does `leasehold trigger` mean, does it run, and who pursues it? |
-//! | [`edits`] | Which line carries on after a load, which schedules end, and which jobs retire? |
-//! | [`keeper`] | What does a crontab's keeper do next: when does it store its version, end lines, and stop? |
+//! | [`edits`] | Which line carries on after a load? |
+//! | [`keeper`] | Which versions of a crontab are gone, which schedules end, and which jobs retire? |
 //! | [`waits`] | How long does it wait? |
 //! | [`line`] | What does it know of its job? |
 //! | [`firings`] | When does a schedule fire? |

@@ -1,7 +1,8 @@
 //! Stores which lines each version of a named crontab has, and which versions have a running scheduler.
 //!
-//! `lh:crontabs:HASH` has a marker for each load of another version, and a short-lived one for each running scheduler. The
-//! lines of a load are under names of their own, because some stores keep all markers of a name in one small document.
+//! `lh:crontabs:HASH` has a marker for each load of another version, a short-lived one for each running scheduler, and the
+//! joins and stops that tell how schedulers have ended. The lines of a load are under names of their own, because some stores
+//! keep all markers of a name in one small document.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::client::Leasehold;
 use crate::history::{digest, millis};
 use crate::markers::{self, RemoveByMajority};
 
-/// A running scheduler stores its load again when it has expired.
+/// A running scheduler stores its load and its join again when they have expired.
 const LOAD_LIFETIME: Duration = Duration::from_secs(400 * 86_400);
 const LINES_PER_PART: usize = 64;
 const LINES_KEY: &str = "lines";
@@ -53,12 +54,49 @@ pub(crate) struct Load {
 pub(crate) struct Heartbeat {
     pub(crate) key: String,
     pub(crate) version: String,
-    /// Whether a line with a generated name, which a reload has removed, may still start its last firing.
+    /// The id that the scheduler's joins have. `None` for versions up to 0.1.5, which store neither joins nor stops.
+    pub(crate) scheduler: Option<String>,
+    /// Whether a line that a reload has removed may still start its last firing, and so list a retired job again.
     pub(crate) has_leaving_lines: bool,
     /// In a response, the scheduler's `host/pid/tag`.
     pub(crate) by: String,
     /// In a response, the time since the heartbeat was stored.
     pub(crate) age: Duration,
+}
+
+/// That a scheduler has run a version, and has not stopped cleanly.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Join {
+    pub(crate) version: String,
+    pub(crate) scheduler: Option<String>,
+}
+
+impl Join {
+    /// Returns the join that stands for all schedulers of a version whose stop will never be known.
+    pub(crate) fn of_unknown(version: &str) -> Self {
+        Self { version: version.to_owned(), scheduler: None }
+    }
+
+    pub(crate) fn key(&self) -> String {
+        format!("{}-{}", self.scheduler.as_deref().unwrap_or("unknown"), self.version)
+    }
+}
+
+/// That a scheduler has given up a version on purpose.
+#[derive(Debug, Clone)]
+pub(crate) struct Stop {
+    pub(crate) key: String,
+    pub(crate) version: String,
+    /// In a response, the time since the stop was stored.
+    pub(crate) age: Duration,
+}
+
+/// Markers to add, and the keys of those to remove afterwards.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    pub(crate) joins: Vec<Join>,
+    pub(crate) stops: Vec<Stop>,
+    pub(crate) removed: Vec<String>,
 }
 
 /// What the store has about a crontab.
@@ -68,6 +106,9 @@ pub(crate) struct Versions {
     pub(crate) loads: Vec<Load>,
     /// Newest first.
     pub(crate) heartbeats: Vec<Heartbeat>,
+    pub(crate) joins: Vec<Join>,
+    /// Newest first.
+    pub(crate) stops: Vec<Stop>,
 }
 
 impl Versions {
@@ -87,6 +128,9 @@ struct Text {
     load: Option<Load>,
     runs: Option<String>,
     leaving: bool,
+    joined: Option<String>,
+    stopped: Option<String>,
+    scheduler: Option<String>,
     lines: Lines,
 }
 
@@ -112,28 +156,48 @@ impl<'a> StoredCrontab<'a> {
 
     pub(crate) async fn read(&self) -> Result<Versions> {
         let mut loads = Vec::new();
-        let mut heartbeats = Vec::new();
+        let mut versions = Versions::default();
         for marker in markers::list(self.client, MarkerKind::Once, &self.name).await? {
-            let text = parse(&marker);
-            if let Some(load) = text.load {
-                loads.push((millis(marker.age).saturating_add(load.ago_ms), load));
-            }
-            if let Some(version) = text.runs {
-                let Marker { key, by, age, .. } = marker;
-                heartbeats.push(Heartbeat { key, version, has_leaving_lines: text.leaving, by, age });
+            let Text { load, runs, leaving, joined, stopped, scheduler, lines: _ } = parse(&marker);
+            let Marker { key, by, age, .. } = marker;
+            if let Some(load) = load {
+                loads.push((millis(age).saturating_add(load.ago_ms), load));
+            } else if let Some(version) = runs {
+                versions.heartbeats.push(Heartbeat {
+                    key,
+                    version,
+                    scheduler,
+                    has_leaving_lines: leaving,
+                    by,
+                    age,
+                });
+            } else if let Some(version) = joined {
+                versions.joins.push(Join { version, scheduler });
+            } else if let Some(version) = stopped {
+                versions.stops.push(Stop { key, version, age });
             }
         }
         loads.sort_by_key(|(age, _)| *age);
-        Ok(Versions { loads: loads.into_iter().map(|(_, load)| load).collect(), heartbeats })
+        versions.loads = loads.into_iter().map(|(_, load)| load).collect();
+        Ok(versions)
     }
 
     pub(crate) async fn add_heartbeat(&self, heartbeat: &Heartbeat, lasting: Duration) -> Result<()> {
-        let text = json!({"v": 1, "runs": heartbeat.version, "leaving": heartbeat.has_leaving_lines});
-        self.put(self.name.clone(), &heartbeat.key, &text, lasting).await
+        let Heartbeat { key, version, scheduler, has_leaving_lines, .. } = heartbeat;
+        let text = json!({"v": 1, "runs": version, "scheduler": scheduler, "leaving": has_leaving_lines});
+        self.put(self.name.clone(), key, &text, lasting).await
     }
 
-    pub(crate) async fn remove_markers(&self, keys: &[String]) -> Result<()> {
-        try_join_all(keys.iter().map(|key| self.remove(self.name.clone(), key))).await.map(drop)
+    pub(crate) async fn change(&self, changes: &Changes) -> Result<()> {
+        for join in &changes.joins {
+            let text = json!({"v": 1, "joined": join.version, "scheduler": join.scheduler});
+            self.put(self.name.clone(), &join.key(), &text, LOAD_LIFETIME).await?;
+        }
+        for stop in &changes.stops {
+            self.put(self.name.clone(), &stop.key, &json!({"v": 1, "stopped": stop.version}), LOAD_LIFETIME)
+                .await?;
+        }
+        try_join_all(changes.removed.iter().map(|key| self.remove(self.name.clone(), key))).await.map(drop)
     }
 
     /// Stores a load that happened this long `ago`. Its lines come first, so that a reader finds them whole.

@@ -118,6 +118,15 @@ impl<'a> Schedules<'a> {
         self.unended().iter().any(|start| !own.contains(&start.text))
     }
 
+    pub(crate) fn has_any_in_force(&self) -> bool {
+        !self.unended().is_empty()
+    }
+
+    /// Returns how long ago a schedule was last ended.
+    pub(crate) fn last_end(&self) -> Option<Duration> {
+        self.ends.first().map(|end| end.age)
+    }
+
     /// Returns for how long a schedule has been in force. That is zero if it is not.
     pub(crate) fn in_force_for(&self, schedule: &str) -> Duration {
         let own = self.unended().into_iter().filter(|start| start.text == schedule);

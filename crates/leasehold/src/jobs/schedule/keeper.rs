@@ -3,21 +3,20 @@
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use futures_util::future::try_join_all;
+use leasehold_core::Result;
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{LockName, Result};
 
+use super::departures::Departures;
 use super::progress::Progress;
+use super::table::CrontabFile;
 use crate::client::Leasehold;
-use crate::jobs::decide::scheduler::edits::Departure;
+use crate::config::Config;
 use crate::jobs::decide::scheduler::keeper::memory::Memory;
 use crate::jobs::decide::scheduler::keeper::step::{Action, Event};
 use crate::jobs::decide::scheduler::keeper::{self, State};
 use crate::jobs::decide::scheduler::waits::HEARTBEAT_LIFETIME;
 use crate::jobs::facts::crontabs::{Lines, StoredCrontab, StoredLine};
-use crate::jobs::facts::entry;
 use crate::jobs::facts::requests;
-use crate::jobs::facts::schedules::Schedules;
 use crate::markers::new_key;
 
 /// Keeps the store up to date with one [`Table`](super::Table). Clones share their state.
@@ -30,18 +29,26 @@ pub struct Keeper {
 #[derive(Debug)]
 struct Shared {
     memory: Memory,
+    config: Option<Arc<Config>>,
     /// The removed lines that were still leaving at the last look.
     leaving: Vec<(StoredLine, Progress)>,
 }
 
 impl Keeper {
     pub(super) fn new(name: Option<String>) -> Self {
-        let shared = Shared { memory: Memory::new(name.is_some(), new_key()), leaving: Vec::new() };
+        let shared =
+            Shared { memory: Memory::new(name.is_some(), new_key()), config: None, leaving: Vec::new() };
         Self { name, shared: Arc::new(Mutex::new(shared)) }
     }
 
-    pub(super) fn load(&self, lines: Lines, is_file_empty: bool) {
-        self.shared().memory.load(lines, is_file_empty);
+    pub(super) fn load(&self, lines: Lines, file: &CrontabFile, is_file_empty: bool) {
+        let mut shared = self.shared();
+        shared.memory.load(
+            lines,
+            file.commented_out.iter().map(ToString::to_string).collect(),
+            is_file_empty,
+        );
+        shared.config.clone_from(&file.config);
     }
 
     pub(super) fn remove(&self, line: StoredLine, progress: Progress) {
@@ -50,8 +57,8 @@ impl Keeper {
         shared.leaving.push((line, progress));
     }
 
-    /// Works until nothing is left to do, or the client is closed. `log` gets a sentence for each job that it retires, and
-    /// for a request that the store refuses.
+    /// Works until nothing is left to do, or the client is closed. `log` gets a sentence for each job that retires or stays
+    /// without its line, and for a request that the store refuses.
     ///
     /// # Cancel safety
     ///
@@ -60,7 +67,7 @@ impl Keeper {
         self.drive(Event::Start, client, &log).await;
     }
 
-    /// Tells the crontab's other schedulers that this one no longer runs. Otherwise they learn it within a minute.
+    /// Tells the crontab's other schedulers that this one has stopped cleanly. Otherwise they take it for dead within a minute.
     pub async fn stop(&self, client: &Leasehold) {
         self.drive(Event::Stop, client, &|_| {}).await;
     }
@@ -93,8 +100,8 @@ impl Keeper {
                 Event::Versions(stored.read().await?)
             }
             Action::ReadVersions => Event::Versions(stored?.read().await?),
-            Action::RemoveMarkers(keys) => {
-                stored?.remove_markers(&keys).await?;
+            Action::Change(changes) => {
+                stored?.change(&changes).await?;
                 Event::Done
             }
             Action::StoreLoad { id, lines, ago } => {
@@ -102,9 +109,11 @@ impl Keeper {
                 Event::Done
             }
             Action::ReadLines(loads) => Event::Lines(stored?.lines_of(&loads).await?),
-            Action::EndLines(departures) => {
-                try_join_all(departures.iter().map(|(job, it)| depart(client, job, it, log))).await?;
-                Event::Done
+            Action::EndLines(work) => {
+                let config = self.shared().config.clone();
+                let departures =
+                    Departures { client, crontab: self.name.as_deref(), config: config.as_deref(), log };
+                Event::Ended { undecided: departures.carry_out(&work).await? }
             }
             Action::Announce(jobs) => {
                 requests::announce_ends(client, jobs.iter().map(String::as_str).collect()).await?;
@@ -138,30 +147,4 @@ impl Keeper {
     fn shared(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock().ignore_poison()
     }
-}
-
-async fn depart(client: &Leasehold, job: &str, departure: &Departure, log: &impl Fn(&str)) -> Result<()> {
-    let Departure { schedules, end, retires } = departure;
-    let job = LockName::parse(job)?;
-    let _turn = client.client.schedulers.turn().await;
-    // Boxed, because thousands of jobs may wait for their turn.
-    Box::pin(async {
-        let stored = Schedules::read(client, &job).await?;
-        stored.end(*end, |schedule| schedules.iter().any(|ended| ended == schedule)).await?;
-        if *retires && retire(client, &job).await? {
-            log(&format!("retired {job}, because the crontab no longer has its line"));
-        }
-        Ok(())
-    })
-    .await
-}
-
-/// Removes a job from the list, and returns whether it was there.
-async fn retire(client: &Leasehold, job: &LockName) -> Result<bool> {
-    let known = entry::read(client, job).await?;
-    if known.definition.is_none() {
-        return Ok(false);
-    }
-    entry::retire(client, job, known).await?;
-    Ok(true)
 }

@@ -109,8 +109,11 @@ async fn add_to_list(
             && (listed.origin != origin
                 || listed.crontab != crontab
                 || listed.has_exact_firings != Some(has_exact_firings));
+        // The crontab that the entry names may just have dropped the job.
+        let is_inherited = reason == Reason::Ended && listed.crontab != crontab;
         let is_incomplete = listed.has_exact_firings.is_none() || may_lack_index;
-        (listed.firings != firings || has_moved || is_incomplete) && known.counts(settings) == Counts::Fully
+        (listed.firings != firings || has_moved || is_inherited || is_incomplete)
+            && known.counts(settings) == Counts::Fully
     };
     let listed = known.definition.clone().filter(is_outdated);
     let listed = listed.map(|listed| Definition { other_tz: None, ..listed });

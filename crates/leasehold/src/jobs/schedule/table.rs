@@ -18,7 +18,7 @@ pub enum Occasion {
     Start,
     /// It has read its file again.
     Reload,
-    /// The same, and the file has no job for any store. That may be an accident, so it retires nothing.
+    /// The file has no job for any store. That may be an accident, so only its commented-out lines retire.
     EmptyFile,
 }
 
@@ -88,7 +88,7 @@ impl<L: TableLine> Table<L> {
             scheduled.push((line, progress));
         }
         let stored = scheduled.iter().map(|(line, _)| line.job().stored()).collect();
-        self.keeper.load(stored, occasion == Occasion::EmptyFile);
+        self.keeper.load(stored, &self.file, occasion == Occasion::EmptyFile);
         for (line, progress) in former.into_values() {
             progress.position().leave(now);
             self.keeper.remove(line.job().stored(), progress.clone());

@@ -5,26 +5,32 @@
 //! with the versions that the crontab's other schedulers have loaded, and so learns what a restart has removed.
 //!
 //! ```text
-//! Idle -> Beating -> RemovingHeartbeats -> ReadingReplaced -> ReadingCurrent -> Ending
-//!                    RemovingHeartbeats -> StoringLoad -> Rereading -> ReadingReplaced      if the store lacks the load
+//! Idle -> Beating -> Recording -> ReadingReplaced -> ReadingWithdrawn -> ReadingCurrent -> Ending
+//!                    Recording -> StoringLoad -> Rereading -> ReadingReplaced      if the store lacks the load
 //! Ending -> Announcing -> RemovingLoads -> FindingLeft -> Idle
 //!                                          FindingLeft -> AnnouncingLast -> SigningOff      once nothing is left to do
 //! ```
 
+pub(crate) mod departures;
 pub(crate) mod memory;
+mod removals;
 pub(crate) mod step;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Error};
 
+use self::departures::{FormerLines, departures};
 use self::memory::Memory;
+use self::removals::Round;
 use self::step::{Action, Event};
-use super::edits::{self, JudgedLoads};
+use self::versions::JudgedLoads;
 use super::waits::HEARTBEAT_INTERVAL;
-use crate::jobs::facts::crontabs::{Heartbeat, Lines, Versions};
+use crate::jobs::facts::crontabs::{Changes, Heartbeat, Lines, StoredLine, Versions};
+use crate::jobs::facts::entry::RetireReason;
 use crate::jobs::facts::retry::may_pass;
 
 /// A keeper without lines gives up after this many failed rounds, because its store may be gone for good.
@@ -38,22 +44,24 @@ pub(crate) enum State {
     Idle,
     /// The keeper stores a new heartbeat, and reads the versions. `earlier` has the keys of its other heartbeats.
     Beating { earlier: Vec<String> },
-    /// The keeper removes those heartbeats.
-    RemovingHeartbeats(Versions),
+    /// The keeper removes those heartbeats, and records which versions it has joined and stopped.
+    Recording(Versions),
     /// The store has lost the load, so the keeper has its own schedulers register their lines again.
     RestoringLines,
     /// The keeper stores its load.
     StoringLoad { began: BootTime },
     /// The keeper reads the versions again, now with its own load.
     Rereading,
-    /// The keeper reads the lines of the loads that are gone.
+    /// The keeper reads the lines of the loads that its own has replaced.
     ReadingReplaced(JudgedLoads),
+    /// The keeper reads the lines of the withdrawn loads, to add them to the `former` ones.
+    ReadingWithdrawn { loads: JudgedLoads, former: FormerLines },
     /// The keeper reads the lines that still count, to compare the `former` ones with them.
-    ReadingCurrent { loads: JudgedLoads, former: Lines },
+    ReadingCurrent { loads: JudgedLoads, former: FormerLines },
     /// The keeper ends schedules, and retires jobs.
-    Ending(JudgedLoads),
-    /// The keeper asks any scheduler that still has one of those schedules to store it again.
-    Announcing(JudgedLoads),
+    Ending(Round),
+    /// The keeper asks any scheduler that still has one of those jobs to store it again.
+    Announcing(Round),
     /// The keeper removes the loads that the store no longer needs.
     RemovingLoads,
     /// The keeper finds out which removed lines have made their last start.
@@ -82,9 +90,10 @@ pub(crate) fn step(state: State, event: Event, now: BootTime, memory: &mut Memor
         (State::Beating { earlier }, Event::Versions(versions)) => {
             after_beat(&earlier, versions, now, memory)
         }
-        (State::RemovingHeartbeats(versions), Event::Done) => {
+        (State::Recording(versions), Event::Done) => {
             memory.heartbeats.forget_earlier();
-            store_load_or_judge(versions, now, memory)
+            memory.joined.retain(|version| *version == memory.load.version);
+            store_load_or_judge(&versions, now, memory)
         }
         (State::RestoringLines, Event::Done) => store_load(now, memory),
         (State::StoringLoad { began }, Event::Done) => {
@@ -92,29 +101,38 @@ pub(crate) fn step(state: State, event: Event, now: BootTime, memory: &mut Memor
             memory.load.id = memory.new_key();
             (State::Rereading, Action::ReadVersions)
         }
-        (State::Rereading, Event::Versions(versions)) => judge(versions, now, memory),
+        (State::Rereading, Event::Versions(versions)) => judge(&versions, now, memory),
 
-        (State::ReadingReplaced(loads), Event::Lines(mut former)) => {
-            former.extend(memory.removals.to_end.iter().cloned());
+        (State::ReadingReplaced(loads), Event::Lines(lines)) => {
+            let mut former = memory.removals.to_end.clone();
+            former.extend(lines.into_iter().map(|line| (line, RetireReason::LineRemoved)));
+            let read = Action::ReadLines(loads.withdrawn.clone());
+            (State::ReadingWithdrawn { loads, former }, read)
+        }
+        (State::ReadingWithdrawn { loads, mut former }, Event::Lines(lines)) => {
+            for line in lines {
+                former.entry(line).or_insert(RetireReason::CanaryWithdrawn);
+            }
             if former.is_empty() {
-                return announce(loads, memory);
+                return end_lines(loads, former, &Lines::new(), memory);
             }
             let read = Action::ReadLines(loads.current.clone());
             (State::ReadingCurrent { loads, former }, read)
         }
         (State::ReadingCurrent { loads, former }, Event::Lines(mut current)) => {
             current.extend(memory.load.lines.iter().cloned());
-            end_lines(loads, &former, &current, memory)
+            end_lines(loads, former, &current, memory)
         }
-        (State::Ending(loads), Event::Done) => announce(loads, memory),
-        (State::Announcing(loads), Event::Done) => {
-            memory.removals.unannounced.clear();
-            (State::RemovingLoads, Action::RemoveLoads(memory.removals.finish_loads(loads)))
+        (State::Ending(mut round), Event::Ended { undecided }) => {
+            round.add_undecided(undecided);
+            (State::Announcing(round), Action::Announce(memory.removals.unannounced.clone()))
+        }
+        (State::Announcing(round), Event::Done) => {
+            (State::RemovingLoads, Action::RemoveLoads(memory.removals.finish(round)))
         }
         (State::RemovingLoads, Event::Done) => (State::FindingLeft, Action::FindLeft),
         (State::FindingLeft, Event::Left { left, leaving }) => {
-            memory.removals.to_end = left;
-            memory.removals.leaving = leaving;
+            memory.removals.note_left(left, leaving);
             end_round(memory)
         }
         (State::Warning, Event::Done) => end_round(memory),
@@ -135,15 +153,18 @@ pub(crate) fn step(state: State, event: Event, now: BootTime, memory: &mut Memor
 }
 
 fn begin_round(memory: &mut Memory) -> Transition {
-    if !memory.compares_versions() {
+    if !memory.load.compares_versions() {
         let former = memory.removals.to_end.clone();
         let own = memory.load.lines.clone();
-        return end_lines(JudgedLoads::default(), &former, &own, memory);
+        return end_lines(JudgedLoads::default(), former, &own, memory);
     }
+    let may_retire = |line: &StoredLine| line.is_generated || !memory.load.has_job(&line.job);
+    let has_leaving_lines = memory.removals.leaving.iter().any(may_retire);
     let heartbeat = Heartbeat {
         key: memory.new_key(),
         version: memory.load.version.clone(),
-        has_leaving_lines: memory.removals.leaving.iter().any(|line| line.is_generated),
+        scheduler: Some(memory.id.clone()),
+        has_leaving_lines,
         ..Heartbeat::default()
     };
     let earlier = memory.heartbeats.keys.clone();
@@ -157,10 +178,23 @@ fn after_beat(earlier: &[String], mut versions: Versions, now: BootTime, memory:
     if keys.is_empty() && !earlier.is_empty() {
         memory.heartbeats.lapsed_at = Some(now);
     }
-    (State::RemovingHeartbeats(versions), Action::RemoveMarkers(keys))
+    let mut changes = if memory.heartbeats.has_lapsed_lately(now) {
+        Changes::default()
+    } else {
+        versions::prune(&versions)
+    };
+    changes.removed.extend(keys);
+    changes.joins.extend(versions::missing_joins(&versions, memory.join_of(&memory.load.version)));
+    memory.joined.insert(memory.load.version.clone());
+    for version in memory.joined.clone() {
+        if version != memory.load.version {
+            memory.record_stop(version, &mut changes);
+        }
+    }
+    (State::Recording(versions), Action::Change(changes))
 }
 
-fn store_load_or_judge(versions: Versions, now: BootTime, memory: &mut Memory) -> Transition {
+fn store_load_or_judge(versions: &Versions, now: BootTime, memory: &mut Memory) -> Transition {
     let place = versions.loads.iter().position(|load| load.version == memory.load.version);
     match (memory.load.stored_at, place) {
         (Some(_), Some(_)) => judge(versions, now, memory),
@@ -187,28 +221,27 @@ fn store_load(now: BootTime, memory: &Memory) -> Transition {
     )
 }
 
-fn judge(versions: Versions, now: BootTime, memory: &mut Memory) -> Transition {
+fn judge(versions: &Versions, now: BootTime, memory: &mut Memory) -> Transition {
     if memory.heartbeats.has_lapsed_lately(now) {
+        memory.removals.start_again();
         return end_round(memory);
     }
-    let loads = edits::judge(versions, &memory.load.version);
+    let loads = versions::judge(versions, &memory.load.version, !memory.load.lines.is_empty());
     let read = Action::ReadLines(loads.replaced.clone());
     (State::ReadingReplaced(loads), read)
 }
 
 /// Ends the `former` lines that are not `current`.
-fn end_lines(loads: JudgedLoads, former: &Lines, current: &Lines, memory: &mut Memory) -> Transition {
-    let departures = edits::departures(former, current, memory.compares_versions());
-    memory.removals.unannounced.extend(departures.keys().cloned());
-    (State::Ending(loads), Action::EndLines(departures))
-}
-
-fn announce(loads: JudgedLoads, memory: &Memory) -> Transition {
-    (State::Announcing(loads), Action::Announce(memory.removals.unannounced.clone()))
+fn end_lines(loads: JudgedLoads, former: FormerLines, current: &Lines, memory: &mut Memory) -> Transition {
+    let departures = departures(&former, current, &memory.load);
+    let (round, work) = memory.removals.plan(loads, former, departures);
+    (State::Ending(round), Action::EndLines(work))
 }
 
 fn after_failure(error: Error, memory: &mut Memory) -> Transition {
     memory.failures += 1;
+    // The same outage may have kept another scheduler from answering the last notice.
+    memory.removals.start_again();
     // The schedulers report an outage.
     if may_pass(&error) || memory.has_logged_refusal {
         return end_round(memory);
@@ -218,13 +251,11 @@ fn after_failure(error: Error, memory: &mut Memory) -> Transition {
 }
 
 fn end_round(memory: &Memory) -> Transition {
-    let has_work = memory.removals.has_work();
-    let is_finished = if memory.load.lines.is_empty() {
-        !has_work || memory.failures >= MAX_FAILURES_WITHOUT_LINES
-    } else {
-        !has_work && !memory.is_named
-    };
-    if is_finished { stop(memory) } else { (State::Idle, Action::Sleep(HEARTBEAT_INTERVAL)) }
+    let has_given_up = memory.load.lines.is_empty() && memory.failures >= MAX_FAILURES_WITHOUT_LINES;
+    if memory.load.awaits_other_versions() || (memory.removals.has_work() && !has_given_up) {
+        return (State::Idle, Action::Sleep(HEARTBEAT_INTERVAL));
+    }
+    stop(memory)
 }
 
 fn stop(memory: &Memory) -> Transition {
@@ -232,5 +263,9 @@ fn stop(memory: &Memory) -> Transition {
 }
 
 fn sign_off(memory: &mut Memory) -> Transition {
-    (State::SigningOff, Action::RemoveMarkers(std::mem::take(&mut memory.heartbeats.keys)))
+    let mut changes = Changes { removed: std::mem::take(&mut memory.heartbeats.keys), ..Changes::default() };
+    for version in std::mem::take(&mut memory.joined) {
+        memory.record_stop(version, &mut changes);
+    }
+    (State::SigningOff, Action::Change(changes))
 }

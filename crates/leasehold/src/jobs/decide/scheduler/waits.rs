@@ -16,8 +16,13 @@ const IDLE_INTERVAL: Duration = READ_INTERVAL.saturating_mul(6);
 pub(crate) const REGISTER_EVERY: Duration = Duration::from_secs(3600);
 /// How often the scheduler of a named crontab says that it runs, and looks for versions that nobody runs any more.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
-/// With one more interval, this is less than the minute after which a removed line would count as missed.
+/// With two more intervals, this is less than the minute after which a removed line would count as missed.
 pub(crate) const HEARTBEAT_LIFETIME: Duration = Duration::from_secs(30);
+/// A newer version counts as withdrawn this long after its last stop. Until then, its scheduler may only be restarting, or
+/// the whole fleet may be stopping.
+pub(super) const WITHDRAWN_AFTER: Duration = HEARTBEAT_LIFETIME;
+/// A running scheduler stores its schedule again within this time, if another client has ended it.
+pub(super) const RESTORED_WITHIN: Duration = READ_INTERVAL.saturating_add(Duration::from_secs(3));
 /// The largest difference from the store's clock that passes without a warning.
 pub(crate) const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(60);
 /// The first delay after an error, or after a try that has stored no attempt. It doubles up to [`MAX_BACKOFF`].

@@ -2,25 +2,26 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use leasehold_core::BootTime;
 
-use crate::jobs::decide::scheduler::edits::JudgedLoads;
+use super::removals::Removals;
 use crate::jobs::decide::scheduler::waits::HEARTBEAT_LIFETIME;
-use crate::jobs::facts::crontabs::{self, Lines, Load, StoredLine};
+use crate::jobs::facts::crontabs::{self, Changes, Join, Lines, Stop, StoredLine};
 
 /// A keeper's earlier heartbeats have expired by the time it has sent this many more.
 const MAX_UNEXPIRED_HEARTBEATS: usize = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
-    /// Whether the crontab has a name.
-    pub(super) is_named: bool,
     /// A random id, with which the keys of the keeper's markers begin.
-    id: String,
+    pub(super) id: String,
     keys_used: u64,
     pub(super) load: OwnLoad,
     pub(super) heartbeats: OwnHeartbeats,
+    /// The versions for which the store may have a join of this keeper.
+    pub(super) joined: BTreeSet<String>,
     pub(super) removals: Removals,
     /// The rounds that have failed since the keeper was last started.
     pub(super) failures: u32,
@@ -29,26 +30,40 @@ pub(crate) struct Memory {
 
 impl Memory {
     pub(crate) fn new(is_named: bool, id: String) -> Self {
-        Self { is_named, id, ..Self::default() }
+        Self { id, load: OwnLoad { is_named, ..OwnLoad::default() }, ..Self::default() }
     }
 
-    /// Notes that the scheduler has loaded these lines.
-    pub(crate) fn load(&mut self, lines: Lines, is_file_empty: bool) {
-        let version = crontabs::version_of(&lines);
-        self.load =
-            OwnLoad { lines: Arc::new(lines), version, is_file_empty, id: self.new_key(), stored_at: None };
-        self.removals.ended_loads.clear();
+    /// Notes that the scheduler has loaded these lines. An empty file has no job, but may have commented-out lines.
+    pub(crate) fn load(&mut self, lines: Lines, commented_out: BTreeSet<String>, is_file_empty: bool) {
+        self.load = OwnLoad {
+            is_named: self.load.is_named,
+            version: crontabs::version_of(&lines),
+            lines: Arc::new(lines),
+            commented_out,
+            is_file_empty,
+            id: self.new_key(),
+            stored_at: None,
+        };
+        self.removals.start_again();
+        if is_file_empty {
+            // An empty file is no clean stop. The joins stay, so that no other scheduler retires the lines.
+            self.joined.clear();
+        }
     }
 
     /// Notes that the load has removed a line.
     pub(crate) fn remove(&mut self, line: StoredLine) {
-        self.removals.to_end.insert(line.clone());
-        self.removals.leaving.insert(line);
+        self.removals.add(line);
     }
 
-    /// Returns whether the keeper stores its version, and may retire the jobs of others.
-    pub(super) fn compares_versions(&self) -> bool {
-        self.is_named && !self.load.is_file_empty
+    pub(super) fn join_of(&self, version: &str) -> Join {
+        Join { version: version.to_owned(), scheduler: Some(self.id.clone()) }
+    }
+
+    /// Adds the changes that record a clean stop of a version.
+    pub(super) fn record_stop(&mut self, version: String, changes: &mut Changes) {
+        changes.removed.push(self.join_of(&version).key());
+        changes.stops.push(Stop { key: self.new_key(), version, age: Duration::ZERO });
     }
 
     pub(super) fn new_key(&mut self) -> String {
@@ -60,13 +75,33 @@ impl Memory {
 /// The scheduler's last load.
 #[derive(Debug, Default)]
 pub(super) struct OwnLoad {
+    /// Whether the crontab has a name.
+    pub(super) is_named: bool,
     pub(super) lines: Arc<Lines>,
     pub(super) version: String,
+    /// The jobs of the file's commented-out lines. They are no part of the version.
+    pub(super) commented_out: BTreeSet<String>,
     pub(super) is_file_empty: bool,
     /// The id under which the load is stored next. It stays after a failure, so that retries leave no parts behind.
     pub(super) id: String,
     /// When the store learnt of the load.
     pub(super) stored_at: Option<BootTime>,
+}
+
+impl OwnLoad {
+    /// Returns whether the keeper stores its version, and compares it with the others.
+    pub(super) fn compares_versions(&self) -> bool {
+        self.is_named && (!self.is_file_empty || !self.commented_out.is_empty())
+    }
+
+    /// Returns whether the keeper must stay, because another scheduler may yet leave a line behind.
+    pub(super) fn awaits_other_versions(&self) -> bool {
+        self.is_named && (!self.lines.is_empty() || !self.commented_out.is_empty())
+    }
+
+    pub(super) fn has_job(&self, job: &str) -> bool {
+        self.lines.iter().any(|line| line.job == job)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -92,43 +127,5 @@ impl OwnHeartbeats {
 
     pub(super) fn has_lapsed_lately(&self, now: BootTime) -> bool {
         self.lapsed_at.is_some_and(|at| now.since(at) < HEARTBEAT_LIFETIME)
-    }
-}
-
-/// How far the keeper has got with the lines that are gone.
-#[derive(Debug, Default)]
-pub(super) struct Removals {
-    /// The scheduler's own former lines that the next round ends.
-    pub(super) to_end: Lines,
-    /// Removed lines whose last run may yet list their job again. Each is ended once more after it has left.
-    pub(super) leaving: Lines,
-    /// The ids of the replaced loads whose lines the last round has ended, while no scheduler had a leaving line.
-    ended_loads: Vec<String>,
-    /// The jobs whose schedules may have been ended without a notice, because a round was cancelled or has failed.
-    pub(super) unannounced: BTreeSet<String>,
-}
-
-impl Removals {
-    pub(super) fn has_work(&self) -> bool {
-        !self.to_end.is_empty() || !self.leaving.is_empty() || !self.ended_loads.is_empty()
-    }
-
-    /// Notes that the lines of the replaced loads were ended, and returns the loads that the store no longer needs.
-    ///
-    /// A run that starts lists its job again, and its scheduler may be gone a moment later. So a load stays until its lines
-    /// were ended in two rounds in which no scheduler could start one.
-    pub(super) fn finish_loads(&mut self, loads: JudgedLoads) -> Vec<Load> {
-        let ended_before = std::mem::take(&mut self.ended_loads);
-        let mut finished = loads.repeated;
-        if loads.has_leaving_lines {
-            return finished;
-        }
-        for load in loads.replaced {
-            self.ended_loads.push(load.id.clone());
-            if ended_before.contains(&load.id) {
-                finished.push(load);
-            }
-        }
-        finished
     }
 }
