@@ -31,7 +31,7 @@ FIRING is the scheduled time that a run was for, if a scheduler has started it.
 
   unknown     seen running but left no record: its host died or was cut off, or it was a plain lock
   vanished    a standby found that it had died, and took over if an attempt was left
-  lost        its lease ended first, as in an outage of the store, so its work may be incomplete
+  lost        its lease ended first, as in an outage, so its work may be incomplete
   stopped     it was told to stop, as in a deployment; a scheduler or a standby starts it again
   reserved    held by a `run --also` that is waiting for another lock; its command has not started
   skipped     no run started, for the reason shown; several skips in a row share one row

@@ -27,11 +27,11 @@ A job is a name with a period or an overdue limit, or a ShedLock job. It stays i
 is retired. The list covers the default store and those that [[lock]] rules name.
 
 States: ok · new (no success yet) · retrying (another attempt is due or running) · PAUSED
-        FAILED (no retry was left, and no success has followed) · OVERDUE (no success within its limit)
+        FAILED (no retry left, and no success since) · OVERDUE (no success within its limit)
         MISSED (a firing has not started, or a run hangs) · LATE (a whole period without a success)
 
-MISSED counts as late for --check and in JSON. Warnings name each crontab with --name that has no live
-scheduler, and each name that live crontabs give different commands. They do not change the exit code.
+MISSED counts as late for --check and in JSON. Warnings name each crontab with --name that has no
+live scheduler, and each name that live crontabs give different commands. They change no exit code.
 
 Examples:
   leasehold jobs 'report:*'

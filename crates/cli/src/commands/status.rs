@@ -42,12 +42,13 @@ pub(crate) struct StatusArgs {
     pub(crate) name: OsString,
 }
 
-/// The status of one lock. Every key is always present, and unknown values are null.
+/// The status of one lock. Every key but `job` is always present, and unknown values are null.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct StatusOutput {
     #[serde(flatten)]
     lock: LockStatus,
-    /// The job with this name, as `jobs` prints it. Null for a plain lock, and if the list of jobs cannot be read.
+    /// The job with this name, as `jobs` prints it. It is absent for a plain lock, over HTTP, and if the list of jobs cannot be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
     job: Option<JobOutput>,
 }
 
