@@ -12,8 +12,8 @@ use crate::jobs::settings::OnceSettings;
 /// A runner's clock may be this far ahead. A period that was run earlier than that has not had its run.
 pub(crate) const MAX_EARLY_RUN: Duration = Duration::from_secs(300);
 
-/// Returns when a job is overdue unless it succeeds. Its history is as of the wall-clock time `now`, and its last success
-/// ended at `succeeded_at` by the clock of its own host.
+/// Returns when a job is overdue unless it succeeds. Its history is as of the wall-clock time `now`, and its firings
+/// follow a clock with this `skew`.
 ///
 /// That is its limit after the last success, unless its cron expression does not fire in all that time, as at night or
 /// on a weekend. It then gets as long after its next firing as it usually does. So it does after a pause, or its whole
@@ -24,12 +24,11 @@ pub(crate) fn overdue_at(
     timetable: Option<&Timetable>,
     limit: Duration,
     history: &History,
-    succeeded_at: Option<u64>,
+    skew: Skew,
     excuses: &Excuses,
     now: u64,
 ) -> u64 {
     let last = now.saturating_sub(micros(history.since_last_success().unwrap_or_default()));
-    let skew = Skew::between(succeeded_at, last);
     let last_by_host = skew.by_host(last);
     if let Some(due) =
         timetable.and_then(|timetable| after_grace(timetable, limit, history, excuses, last_by_host))

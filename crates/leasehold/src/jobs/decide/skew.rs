@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use crate::history::micros;
+use crate::history::{History, micros};
+use crate::jobs::facts::entry::Entry;
 
 /// Some stores report ages in whole seconds, so a smaller lag may be none.
 const MIN_LAG: Duration = Duration::from_secs(2);
@@ -20,8 +21,28 @@ pub(crate) struct Skew {
 }
 
 impl Skew {
-    /// Compares the wall-clock times of one event. Older versions do not store the host's.
-    pub(crate) fn between(by_host: Option<u64>, by_reader: u64) -> Self {
+    /// Returns that of the scheduler that has listed the job. The `entry` was read at the wall-clock time `now`.
+    pub(crate) fn of_definition(entry: &Entry, now: u64) -> Self {
+        Self::of_event(entry.in_force_at, entry.in_force, now)
+    }
+
+    /// Returns that of the host that has started the last run.
+    pub(crate) fn of_start(entry: &Entry, now: u64) -> Self {
+        let Some((ago, _)) = &entry.started else { return Self::default() };
+        Self::of_event(entry.started_at, *ago, now)
+    }
+
+    /// Returns that of the host of the last success, or else that of the scheduler that has listed the job.
+    pub(crate) fn of_success(entry: &Entry, history: &History, now: u64) -> Self {
+        match &history.ok {
+            Some(ok) => Self::of_event(entry.succeeded_at, ok.ago, now),
+            None => Self::of_definition(entry, now),
+        }
+    }
+
+    /// Compares a host's time of an event with its age. Older versions do not store that time.
+    fn of_event(by_host: Option<u64>, ago: Duration, now: u64) -> Self {
+        let by_reader = now.saturating_sub(micros(ago));
         let Some(by_host) = by_host.filter(|time| time.abs_diff(by_reader) <= micros(MAX_SKEW)) else {
             return Self::default();
         };

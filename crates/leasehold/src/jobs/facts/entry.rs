@@ -31,6 +31,9 @@ use super::definition::Definition;
 use super::statement::RunningWork;
 use crate::history::{EndedRun, History, micros};
 
+/// Ages that are closer than this may be those of one run, because some stores report whole seconds.
+pub(crate) const AGE_TOLERANCE: Duration = Duration::from_secs(2);
+
 /// What the store has about one job. Each duration is an age.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Entry {
@@ -164,6 +167,10 @@ impl Entry {
         if let Some(firings) = run.failed_firings.take() {
             self.failed_firings =
                 Some(self.failed_firings.take().unwrap_or_default().merged(firings.aged(age)));
+        } else if run.sibling.is_none()
+            && self.failed.as_ref().is_some_and(|known| ago + AGE_TOLERANCE < known.ago)
+        {
+            self.failed_firings = None;
         }
         if run.sibling.is_some() {
             if is_newest(ago, self.sibling_failed.as_ref()) {

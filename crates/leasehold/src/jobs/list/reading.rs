@@ -5,13 +5,13 @@ use std::time::Duration;
 use leasehold_core::{Marker, Result, Token};
 
 use super::hung;
-use super::status::{AGE_TOLERANCE, JobStatus, Storage};
+use super::status::{JobStatus, Storage};
 use super::vanished::{self, LastRunState};
 use crate::client::Leasehold;
 use crate::config::LockSettings;
 use crate::history::{EndedRun, History, host_of, millis};
 use crate::jobs::facts::definition::{COMPARED_AT, Definition};
-use crate::jobs::facts::entry::{Dated, Entry, Fact, Names, newer};
+use crate::jobs::facts::entry::{AGE_TOLERANCE, Dated, Entry, Fact, Names, newer};
 use crate::jobs::facts::listing::{self, Stored};
 use crate::jobs::facts::pauses::past::PastPauses;
 use crate::jobs::policy::Rules;

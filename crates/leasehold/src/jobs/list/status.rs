@@ -20,7 +20,7 @@ use crate::jobs::decide::overdue::{self, MAX_EARLY_RUN};
 use crate::jobs::decide::skew::Skew;
 use crate::jobs::decide::timetable::Timetable;
 use crate::jobs::facts::definition::Definition;
-use crate::jobs::facts::entry::{Entry, FailedFirings};
+use crate::jobs::facts::entry::{AGE_TOLERANCE, Entry, FailedFirings};
 use crate::jobs::facts::pauses;
 use crate::jobs::facts::pauses::past::{Excuses, PastPauses};
 use crate::jobs::settings::OnceSettings;
@@ -28,8 +28,6 @@ use crate::markers;
 
 /// The number of days in [`JobStatus::days`].
 pub const DAYS: u64 = 30;
-/// Ages that are closer than this may be those of one run, because some stores report whole seconds.
-pub(super) const AGE_TOLERANCE: Duration = Duration::from_secs(2);
 /// Schedulers store their zone every hour, so one that has not done so for this long is gone.
 const SCHEDULER_SILENCE: Duration = Duration::from_secs(3 * 3600);
 /// How long a result may take to follow its release.
@@ -204,8 +202,7 @@ impl JobStatus {
         // The periods that pass during an overlapping run have runs of their own.
         let covered_until = |run: &EndedRun| if definition.overlaps { run.ago } else { run.started_ago() };
         let counted_from = before(history.ok.as_ref().map_or(first_seen, covered_until));
-        let skew = history.ok.as_ref().map(|ok| Skew::between(entry.succeeded_at, before(ok.ago)));
-        let skew = skew.unwrap_or_default();
+        let skew = Skew::of_success(entry, history, at);
         let first_due = next_start(definition.due_after(skew.by_host(counted_from)));
         let excuses = if definition.ignores_pauses {
             Excuses::default()
@@ -213,9 +210,8 @@ impl JobStatus {
             past_pauses.excuses(name.as_str(), history, at)
         };
         let overdue_at = |excuses: &Excuses| {
-            overdue_limit.map(|limit| {
-                overdue::overdue_at(timetable.as_ref(), limit, history, entry.succeeded_at, excuses, at)
-            })
+            overdue_limit
+                .map(|limit| overdue::overdue_at(timetable.as_ref(), limit, history, skew, excuses, at))
         };
         let after_whole_period = |resumed: u64| next_start(resumed).and_then(first_end);
         let starts = [&history.ok, &history.failed]
@@ -328,12 +324,6 @@ impl JobStatus {
         }
     }
 
-    /// Returns how the clock of the host that has started the last run differs from the reader's.
-    fn skew_of_start(&self, entry: &Entry) -> Skew {
-        let Some((ago, _)) = &entry.started else { return Skew::default() };
-        Skew::between(entry.started_at, self.time_of(*ago))
-    }
-
     /// Returns the schedule and the zone by which it fires, unless it may start at any time of its period.
     #[must_use]
     pub fn firings(&self) -> Option<(&Period, &Zone)> {
@@ -378,7 +368,7 @@ impl JobStatus {
         else {
             return;
         };
-        let skew = self.skew_of_start(entry);
+        let skew = Skew::of_start(entry, self.at);
         let slot = timetable.once.slot(skew.by_host(self.time_of(*started_ago)));
         let has_ended = self.firing_after(*started_ago, Some(key), skew).is_none_or(|next| next <= self.at);
         if forgotten_ago > started_ago || slot.key() != key || has_ended {

@@ -10,6 +10,7 @@ use crate::client::Leasehold;
 use crate::config::OnceAfter;
 use crate::history::{EndedRun, History, Outcome, RecordText, SkipReason, millis};
 use crate::jobs::decide::limits::{self, START_ALLOWANCE};
+use crate::jobs::decide::skew::Skew;
 use crate::jobs::decide::timetable::Timetable;
 use crate::jobs::decide::{overdue, settle};
 use crate::jobs::facts::attempts::Count;
@@ -272,12 +273,11 @@ async fn is_overdue(
     let now = client.clock().wall_micros();
     let settings = &record.settings;
     let listed = entry.filter(|entry| entry.counts(settings) == Counts::Fully);
-    let succeeded_at = listed.and_then(|entry| entry.succeeded_at);
+    let skew = listed.map(|entry| Skew::of_success(entry, history, now)).unwrap_or_default();
     let listed = listed.and_then(|entry| entry.definition.as_ref());
     let timetable = settings.once.clone().map(|once| Timetable::new(once, listed));
-    let is_past = |excuses: &Excuses| {
-        overdue::overdue_at(timetable.as_ref(), limit, history, succeeded_at, excuses, now) < now
-    };
+    let is_past =
+        |excuses: &Excuses| overdue::overdue_at(timetable.as_ref(), limit, history, skew, excuses, now) < now;
     if record.text.is_paused() || !is_past(&Excuses::default()) {
         return false;
     }

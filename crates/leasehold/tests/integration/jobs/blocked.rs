@@ -112,10 +112,10 @@ async fn a_holder_that_got_one_of_its_other_locks_just_after_the_firing_blocks_a
 #[tokio::test]
 async fn overlapping_runs_block_a_job_from_the_start_of_the_last() {
     let fleet = Fleet::new().await;
+    let _first = fleet.sim.host("b").semaphore("report", 2).ttl(HOUR).acquire().await.unwrap();
+    fleet.sim.advance(HOUR).await;
     fleet.register_line_with("0 * * * *", |settings| settings.overlaps = true).await;
     let observe = async {
-        let _first = fleet.sim.host("b").semaphore("report", 2).ttl(HOUR).acquire().await.unwrap();
-        fleet.sim.sleep(HOUR).await;
         let _second = fleet.sim.host("c").semaphore("report", 2).ttl(HOUR).acquire().await.unwrap();
         assert_eq!(fleet.missed_in(39).await, "2026-01-01 03:00 Europe/Berlin c report");
     };

@@ -64,14 +64,14 @@ impl Fleet {
 async fn a_missed_firing_is_a_skip_and_makes_the_job_late_until_it_succeeds() {
     let fleet = Fleet::new().await;
     assert_eq!(fleet.succeed(fleet.hourly("a"), HOUR).await, [(60, 1)]);
-    fleet.sim.advance(40 * MINUTE).await;
+    fleet.sim.advance(35 * MINUTE).await;
     assert_eq!(fleet.status().await.state(), JobState::Ok);
     assert_eq!(fleet.succeed(fleet.hourly("a"), MINUTE).await, []);
     let job = fleet.status().await;
     assert_eq!((job.state(), job.has_missed()), (JobState::Late, true));
     assert!(!job.is_untried());
     let skip = job.last_skip.clone().unwrap();
-    assert_eq!((skip.reason, skip.ago.as_secs() / 60), (SkipReason::Missed, 11));
+    assert_eq!((skip.reason, skip.ago.as_secs() / 60), (SkipReason::Missed, 6));
     assert_eq!(job.format_time(job.due_since().unwrap()), "2026-01-01 02:00Z");
     assert_eq!(fleet.succeed(fleet.hourly("a").catch_up(HOUR), MINUTE).await, [(120, 1)]);
     let job = fleet.status().await;
@@ -79,10 +79,10 @@ async fn a_missed_firing_is_a_skip_and_makes_the_job_late_until_it_succeeds() {
 }
 
 #[tokio::test]
-async fn a_job_has_missed_a_firing_once_its_schedulers_are_gone_for_a_period() {
+async fn a_job_has_missed_a_firing_that_no_scheduler_has_started_for_ten_minutes() {
     let fleet = Fleet::new().await;
     fleet.succeed(fleet.hourly("a"), HOUR).await;
-    fleet.sim.advance(89 * MINUTE).await;
+    fleet.sim.advance(39 * MINUTE).await;
     assert!(!fleet.status().await.has_missed());
     fleet.sim.advance(2 * MINUTE).await;
     assert!(fleet.status().await.has_missed());

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::Entry;
 use super::failed_firings::FailedFirings;
 use super::format::{Dated, Fact, RunLimits, StoredRun, UndonePeriod};
+use super::{AGE_TOLERANCE, Entry};
 use crate::history::{EndedRun, Outcome, RecordText, host_of, micros};
 use crate::jobs::facts::attempts::{AttemptText, StoredAttempt};
 use crate::jobs::facts::days::Days;
@@ -166,10 +166,17 @@ impl Entry {
         }
     }
 
-    /// Returns the fact that a run of the listed period has ended.
+    /// Returns the fact that a run of the listed period has ended, as a reader has found out. An older version's failure is
+    /// not counted, because the reader may not have seen those before it.
     pub(crate) fn end(&self, run: EndedRun, now: u64) -> Dated {
         let undone = self.definition.as_ref().and_then(|listed| UndonePeriod::of(listed, &run, now));
-        self.end_of(run, undone, now)
+        let has_noted_start = self.started_at.is_some()
+            && self.started.as_ref().is_some_and(|(ago, _)| ago.abs_diff(run.started_ago()) <= AGE_TOLERANCE);
+        let mut dated = self.end_of(run, undone, now);
+        if !has_noted_start && let Fact::Failed(failure) = &mut dated.fact {
+            failure.failed_firings = None;
+        }
+        dated
     }
 
     fn end_of(&self, run: EndedRun, undone: Option<UndonePeriod>, now: u64) -> Dated {

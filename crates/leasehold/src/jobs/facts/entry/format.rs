@@ -1,4 +1,4 @@
-//! The texts of an entry's markers. Every field that version 0.1.5 lacks is optional, because that version drops it.
+//! The texts of an entry's markers. Every field that was added later is optional, because older versions drop it.
 
 use std::fmt;
 use std::mem::{Discriminant, discriminant};

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use super::{AGE_TOLERANCE, JobStatus, RESULT_DELAY};
+use super::{JobStatus, RESULT_DELAY};
 use crate::history::{EndedRun, micros};
 use crate::jobs::decide::limits::START_ALLOWANCE;
+use crate::jobs::decide::skew::Skew;
 use crate::jobs::facts::entry::notes::WAIT_NOTE_INTERVAL;
-use crate::jobs::facts::entry::{Entry, FailedFirings};
+use crate::jobs::facts::entry::{AGE_TOLERANCE, Entry, FailedFirings};
 use crate::jobs::facts::pauses::past::Excuses;
 
 /// A firing whose attempts have ended without a success.
@@ -102,7 +103,7 @@ impl JobStatus {
         // An attempt without a delay follows a stop or a loss. The start of the next firing judges that one.
         let has_delay = within > START_ALLOWANCE && failed.reason.as_deref() != Some(EndedRun::VANISHED);
         if has_delay && self.failed_sibling.is_none() {
-            let skew = self.skew_of_start(entry);
+            let skew = Skew::of_start(entry, self.at);
             let next = self.firing_after(failed.started_ago(), failed.slot.as_deref(), skew);
             if next
                 .is_some_and(|next| skew.deadline(next) <= deadline.saturating_sub(micros(START_ALLOWANCE)))

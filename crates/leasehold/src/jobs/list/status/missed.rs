@@ -62,11 +62,9 @@ impl Expected {
         excuses: &Excuses,
     ) -> Option<Self> {
         let timetable = job.timetable.as_ref().filter(|timetable| timetable.is_scheduled())?;
-        let skew = job.skew_of_start(entry);
-        let in_force = job.time_of(entry.in_force);
-        let in_force = Skew::between(entry.in_force_at, in_force).by_host(in_force);
-        let mut unstarted = timetable.next_firing(in_force)?;
+        let skew = Skew::of_start(entry, job.at);
         let mut active_at = job.time_of(entry.in_force);
+        let mut unstarted = timetable.next_firing(Skew::of_definition(entry, job.at).by_host(active_at))?;
         let mut free_at = entry.waited.map_or(0, |ago| job.time_of(ago) + micros(WAIT_NOTE_INTERVAL));
         if let Some((ago, _)) = &job.last_start {
             unstarted = unstarted.max(job.firing_after(*ago, job.started_slot.as_deref(), skew)?);
@@ -85,9 +83,12 @@ impl Expected {
         if definition.has_exact_firings == Some(true) {
             unskipped = Some(past_pauses(unstarted.max(firing_after_skip(job, timetable).unwrap_or(0))));
         }
+        // The firing after one that was skipped on purpose needs a moment to start.
+        let delay = if unskipped > Some(unstarted) { micros(GRACE) } else { 0 };
         let abandoned_at = timetable.next_start(skew.by_host(active_at)).and_then(|start| {
             let start = start.max(unstarted);
-            Some(skew.deadline(timetable.period_end(start)?.max(start.saturating_add(micros(GRACE)))))
+            let end = timetable.period_end(start)?.saturating_add(delay);
+            Some(skew.deadline(end.max(start.saturating_add(micros(GRACE)))))
         });
         Some(Self { unstarted, unskipped, free_at, abandoned_at, skew })
     }
@@ -157,18 +158,21 @@ impl JobStatus {
     /// Returns the firing that nobody has started, if a scheduler has recorded that, or after ten minutes or a whole period.
     fn missed_start(&self) -> Option<u64> {
         let expected = self.expected.as_ref()?;
-        if !self.is_idle() {
+        // A scheduler that starts during a long run or a cooldown records a miss, although the firing is only waiting.
+        if !self.is_idle() || self.at <= expected.free_at.saturating_add(micros(GRACE)) {
             return None;
         }
-        let has_waited = expected.free_at.saturating_add(micros(GRACE)) >= self.at;
-        if self.has_recorded_miss() && !self.is_recorded_miss_explained(has_waited) {
+        // A standby also records that it has given up on a firing that has failed.
+        let was_never_started = self.unresolved_failure().is_none()
+            || self.last_skip.as_ref().is_some_and(|skip| skip.reason == SkipReason::Missed);
+        if self.has_recorded_miss() && was_never_started {
             return if expected.unstarted <= self.at {
                 Some(expected.unstarted)
             } else {
                 self.due_since().or(self.missed_at)
             };
         }
-        if has_waited || self.was_released_within(GRACE) {
+        if self.was_released_within(GRACE) {
             return None;
         }
         let is_abandoned = expected.abandoned_at.is_some_and(|time| time < self.at) && self.lacks_period();
@@ -176,16 +180,6 @@ impl JobStatus {
             return Some(expected.unstarted);
         }
         self.unexcused_firing().filter(|firing| firing.saturating_add(micros(MAX_WAIT)) <= self.at)
-    }
-
-    /// Returns whether a scheduler's record of a miss says nothing new. A standby gives up on a firing that has failed. And one
-    /// that starts during a long run records a miss, although the host of that run starts the firing as soon as it can.
-    fn is_recorded_miss_explained(&self, has_waited: bool) -> bool {
-        if self.unresolved_failure().is_some() {
-            return self.last_skip.as_ref().is_none_or(|skip| skip.reason != SkipReason::Missed);
-        }
-        let succeeded_at = self.last_success.as_ref().map(|ok| self.time_of(ok.ago));
-        has_waited && self.missed_at < succeeded_at
     }
 
     /// Returns whether it is neither paused, nor running, nor waiting for a retry.
