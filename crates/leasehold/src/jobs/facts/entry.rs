@@ -33,6 +33,8 @@ use crate::history::{EndedRun, History, micros};
 
 /// Ages that are closer than this may be those of one run, because some stores report whole seconds.
 pub(crate) const AGE_TOLERANCE: Duration = Duration::from_secs(2);
+/// How long a result may take to follow its release.
+pub(crate) const RESULT_DELAY: Duration = Duration::from_secs(5);
 
 /// What the store has about one job. Each duration is an age.
 #[derive(Debug, Clone, Default)]

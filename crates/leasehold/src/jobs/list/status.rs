@@ -30,8 +30,6 @@ use crate::markers;
 pub const DAYS: u64 = 30;
 /// Schedulers store their zone every hour, so one that has not done so for this long is gone.
 const SCHEDULER_SILENCE: Duration = Duration::from_secs(3 * 3600);
-/// How long a result may take to follow its release.
-pub(super) const RESULT_DELAY: Duration = Duration::from_secs(5);
 
 /// The worst that is true of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use super::status::{JobStatus, RESULT_DELAY};
+use super::status::JobStatus;
 use crate::history::{EndedRun, History, micros};
 use crate::jobs::decide::limits::START_ALLOWANCE;
-use crate::jobs::facts::entry::{AGE_TOLERANCE, Entry};
+use crate::jobs::facts::entry::{AGE_TOLERANCE, Entry, RESULT_DELAY};
 
 /// How long a single read waits for the result of a run that seems to have vanished. A result normally follows its release
 /// within a few round trips, and a user may be waiting for the list.

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::future::{pending, ready};
 use std::time::Duration;
 
-use leasehold::config::Pattern;
+use leasehold::config::{OnceAfter, Pattern};
 use leasehold::jobs::list::JobState;
 use leasehold::jobs::schedule::{Firing, Firings, Launcher, Progress, ScheduledJob, Scheduler, TryResult};
 use leasehold::jobs::{JobOptions, JobSettings, Rules, pauses};
@@ -52,9 +52,15 @@ async fn a_job_that_always_reaches_its_time_limit_has_failed() {
 
 #[tokio::test]
 async fn a_run_that_dies_has_failed_although_the_next_firing_succeeds() {
+    assert_death_is_a_failed_firing(OnceAfter::Success, MINUTE).await;
+    // This job has no standby, so its lock must be free at the next firing.
+    assert_death_is_a_failed_firing(OnceAfter::Start, 5 * SECOND).await;
+}
+
+async fn assert_death_is_a_failed_firing(after: OnceAfter, ttl: Duration) {
     let timeline = Timeline::new().await;
     let host = timeline.fleet.sim.host("dying");
-    let job = host.job("report").period(EVERY_FIVE).tz("UTC").ttl(MINUTE);
+    let job = host.job("report").period(EVERY_FIVE).tz("UTC").after(after).ttl(ttl);
     let mut schedule = Box::pin(job.schedule(async |_| pending::<Result<(), &str>>().await));
     let run = async {
         tokio::select! {
@@ -65,7 +71,7 @@ async fn a_run_that_dies_has_failed_although_the_next_firing_succeeds() {
     timeline.fleet.sim.until(run).await;
     // The schedule is never polled again, so its run stores no ending.
     timeline.fleet.sim.cut_off(&host);
-    timeline.run(timeline.job(EVERY_FIVE), 2 * MINUTE, &[OK]).await;
+    timeline.run(timeline.job(EVERY_FIVE).after(after), 2 * MINUTE, &[OK]).await;
     let job = timeline.last();
     assert_eq!(job.state(), JobState::Ok);
     assert_eq!(job.last_failed_firing().unwrap().in_a_row, Some(1));

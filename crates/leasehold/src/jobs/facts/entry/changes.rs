@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::failed_firings::FailedFirings;
 use super::format::{Dated, Fact, RunLimits, StoredRun, UndonePeriod};
-use super::{AGE_TOLERANCE, Entry};
+use super::{AGE_TOLERANCE, Entry, RESULT_DELAY};
 use crate::history::{EndedRun, Outcome, RecordText, host_of, micros};
 use crate::jobs::facts::attempts::{AttemptText, StoredAttempt};
 use crate::jobs::facts::days::Days;
@@ -83,18 +83,22 @@ impl Entry {
         let mut limits = None;
         if settings.has_scheduler() {
             limits = Some(RunLimits::of(settings));
-            facts.extend(superseded.and_then(|attempt| self.superseded_failure(attempt, now)));
+            let previous = match superseded {
+                Some(attempt) => self.superseded_attempt(attempt),
+                None => self.run_without_result(settings),
+            };
+            facts.extend(previous.and_then(|run| self.give_up(run, now)));
         }
         let started = Fact::Started { host: host.to_owned(), run, limits, key };
         facts.push(started.dated(Duration::ZERO).written_at(now));
         facts
     }
 
-    /// Returns the failure of the previous firing, if a start takes away its retry or its takeover. The `attempt` is that
-    /// firing's last. Unlike a result in the list, its ending was stored before its release, so it is not still to come.
+    /// Returns the last run of the previous firing, if a start takes away its retry or its takeover. Unlike a result in the
+    /// list, the ending of its `attempt` was stored before its release, so it is not still to come.
     ///
     /// A run that was stopped in order has not failed: a deployment may restart a scheduler just before its next firing.
-    fn superseded_failure(&self, attempt: &StoredAttempt, now: u64) -> Option<Dated> {
+    fn superseded_attempt(&self, attempt: &StoredAttempt) -> Option<EndedRun> {
         let AttemptText { work, token, holder, end, .. } = &attempt.text;
         let reason = match end {
             Some(AttemptEnd::Succeeded | AttemptEnd::Stopped) => return None,
@@ -109,14 +113,47 @@ impl Entry {
             return None;
         }
         let listed = self.failed.clone().filter(|run| run.token == Some(*token));
-        let run = listed.unwrap_or_else(|| EndedRun {
+        Some(listed.unwrap_or_else(|| EndedRun {
             ago: attempt.marker.age,
             host: host_of(holder).to_owned(),
             reason: Some(reason),
             slot: Some(work.key.clone()),
             token: Some(*token),
             ..EndedRun::default()
-        });
+        }))
+    }
+
+    /// Returns the previous run of a job that stores no attempts, if it has died.
+    ///
+    /// A result follows its release, so it may be a moment away if this run has waited for the lock, or if the previous run
+    /// may only just have ended.
+    fn run_without_result(&self, settings: &JobSettings) -> Option<EndedRun> {
+        if settings.recovery.is_some()
+            || settings.overlaps
+            || settings.wait.is_some()
+            || self.limits.is_none()
+        {
+            return None;
+        }
+        let (ago, host) = self.started.clone()?;
+        let run = self.last_run.as_ref()?;
+        let has_result = self.succeeded.iter().chain(&self.failed).any(|end| end.token >= Some(run.token));
+        let usual = Duration::from_millis(self.succeeded.as_ref().map_or(0, |ok| ok.ms));
+        if has_result || ago < usual.saturating_mul(2).saturating_add(RESULT_DELAY) {
+            return None;
+        }
+        Some(EndedRun {
+            ago,
+            host,
+            reason: Some(EndedRun::VANISHED.to_owned()),
+            slot: Some(run.work.key.clone()),
+            token: Some(run.token),
+            ..EndedRun::default()
+        })
+    }
+
+    /// Returns the fact that the firing of this run has failed, unless that is counted already.
+    fn give_up(&self, run: EndedRun, now: u64) -> Option<Dated> {
         let known = self.failed_firings.clone().unwrap_or_default();
         if known.ends_with(&run) {
             return None;

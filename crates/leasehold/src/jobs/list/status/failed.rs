@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::{JobStatus, RESULT_DELAY};
+use super::JobStatus;
 use crate::history::{EndedRun, micros};
 use crate::jobs::decide::limits::START_ALLOWANCE;
 use crate::jobs::decide::skew::Skew;
 use crate::jobs::facts::entry::notes::WAIT_NOTE_INTERVAL;
-use crate::jobs::facts::entry::{AGE_TOLERANCE, Entry, FailedFirings};
+use crate::jobs::facts::entry::{AGE_TOLERANCE, Entry, FailedFirings, RESULT_DELAY};
 use crate::jobs::facts::pauses::past::Excuses;
 
 /// A firing whose attempts have ended without a success.
@@ -100,20 +100,21 @@ impl JobStatus {
         if !self.is_scheduled {
             return Some(deadline);
         }
+        let allowed_after = |time: u64| time.saturating_add(micros(START_ALLOWANCE));
+        let mut waits_until = entry.waited.map_or(0, |ago| self.time_of(ago) + micros(WAIT_NOTE_INTERVAL));
         // An attempt without a delay follows a stop or a loss. The start of the next firing judges that one.
         let has_delay = within > START_ALLOWANCE && failed.reason.as_deref() != Some(EndedRun::VANISHED);
-        if has_delay && self.failed_sibling.is_none() {
-            let skew = Skew::of_start(entry, self.at);
-            let next = self.firing_after(failed.started_ago(), failed.slot.as_deref(), skew);
-            if next
-                .is_some_and(|next| skew.deadline(next) <= deadline.saturating_sub(micros(START_ALLOWANCE)))
-            {
+        let skew = Skew::of_start(entry, self.at);
+        if has_delay
+            && self.failed_sibling.is_none()
+            && let Some(next) = self.firing_after(failed.started_ago(), failed.slot.as_deref(), skew)
+        {
+            if allowed_after(skew.deadline(next)) <= deadline {
                 return None;
             }
+            waits_until = waits_until.min(next);
         }
-        let allowed_after = |time: u64| time.saturating_add(micros(START_ALLOWANCE));
-        let waited_until = entry.waited.map_or(0, |ago| self.time_of(ago) + micros(WAIT_NOTE_INTERVAL));
-        let deadline = deadline.max(allowed_after(waited_until));
+        let deadline = deadline.max(allowed_after(waits_until));
         Some(excuses.extend(deadline, |resumed| Some(allowed_after(resumed))))
     }
 }
