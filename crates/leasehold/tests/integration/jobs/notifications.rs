@@ -114,11 +114,14 @@ async fn the_first_failure_of_an_older_client_is_not_held_back() {
     for has_recovered in [false, true] {
         let world = World::new();
         let mut monitor = Monitor::new(&["*=3"]);
-        assert_eq!(monitor.after(&world, "o").await, NOTHING);
-        world.clock.advance(MINUTE);
-        world.old_run("poll", "failed", None).await;
+        let job = world.client.job("poll").overdue(2 * HOUR);
+        succeed(&job).await;
+        assert_eq!(monitor.after(&world, "").await, NOTHING);
+        world.old_run("poll", "failed", Some(2 * HOUR)).await;
         if has_recovered {
-            assert_eq!(monitor.after(&world, "o").await, ["failed", "recovered"]);
+            world.clock.advance(MINUTE);
+            succeed(&job).await;
+            assert_eq!(monitor.after(&world, "").await, ["failed", "recovered"]);
         } else {
             assert_eq!(monitor.after(&world, "").await, ["failed"]);
         }
