@@ -5,6 +5,7 @@
 
 mod blocked;
 mod hung;
+mod parts;
 mod reading;
 mod retired;
 pub mod schedulers;
@@ -17,26 +18,23 @@ use std::time::Duration;
 use futures_util::future::try_join;
 use leasehold_core::{Error, LockName, Marker, Result, StoreUrl};
 
-pub use self::blocked::Blocker;
 pub use self::hung::{HangLimit, HungRun};
+pub use self::parts::{Blocker, Day, FailedFiring, JobState, LastAttempt, Miss, PassedOver, Storage};
 use self::reading::{Reader, read_all, read_with_recheck};
-pub use self::retired::{RetiredJob, retire, retired, retirements};
-pub use self::status::{
-    DAYS, Day, FailedFiring, JobState, JobStatus, LastAttempt, Miss, PassedOver, Storage,
-};
+pub use self::retired::{RetiredJob, retired, retirements};
+pub use self::status::{DAYS, JobStatus};
 pub use super::facts::entry::RetireReason;
 use super::facts::entry::{self, Names};
+use super::facts::listing::{self, BATCH_SIZE};
 use super::facts::namespaces::ForeignPauses;
 use super::facts::pauses::past::PastPauses;
 pub use super::facts::search::{SEARCHED_RECORDS, Search, newest_records};
-use super::facts::{listing, pauses};
+use super::facts::{pauses, schedules};
 use crate::client::Leasehold;
 use crate::config::Config;
 
 /// How long the list's markers last.
 pub const MARKER_LIFETIME: Duration = leasehold_core::MAX_DURATION;
-/// How many jobs are read at once. They share round trips and one timeout.
-const BATCH_SIZE: usize = 100;
 
 /// The names of the known jobs of a client's namespace.
 #[derive(Debug, Default)]
@@ -256,6 +254,18 @@ pub async fn in_two_zones(client: &Leasehold, config: &Config, only: Option<&str
         }
     }
     Ok(jobs)
+}
+
+/// Removes a job from the list until it runs again, and returns whether it was there. Its schedules end, and its history
+/// stays.
+pub async fn retire(client: &Leasehold, config: &Config, name: &LockName) -> Result<bool> {
+    if read_one(client, config, name).await?.is_none() {
+        return Ok(false);
+    }
+    let known = entry::read(client, name).await?;
+    entry::retire(client, name, known, RetireReason::Operator).await?;
+    schedules::end_all(client, name).await?;
+    Ok(true)
 }
 
 /// Returns the current pauses and the past ones.

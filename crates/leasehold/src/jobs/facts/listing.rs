@@ -14,6 +14,9 @@ use crate::client::ledger::AsyncLedger;
 use crate::history::{History, WINDOW};
 use crate::markers;
 
+/// How many jobs are read at once. They share round trips and one timeout.
+pub(crate) const BATCH_SIZE: usize = 100;
+
 /// Everything that the store has under a name.
 pub(crate) struct Stored {
     pub(crate) entry: Entry,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use leasehold_core::{Entry, LockName, Result, Snapshot};
 
+use super::parts::Blocker;
 use super::status::JobStatus;
 use crate::client::Leasehold;
 use crate::history::micros;
@@ -17,28 +18,6 @@ use crate::namespace::strip_namespace;
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(600);
 /// A job's locks are read once its firing is this late. A monitor must know the holder before the next minute's firing starts.
 pub(super) const LOOK_AFTER: Duration = Duration::from_secs(20);
-
-/// A holder that keeps a firing from starting.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Blocker {
-    /// The first firing that it has blocked, in wall-clock microseconds.
-    pub firing: u64,
-    /// The lock that it holds, without the namespace.
-    pub lock: LockName,
-    /// Its host.
-    pub host: String,
-    /// For how long it has held the lock.
-    pub held: Duration,
-}
-
-impl Blocker {
-    /// Returns whether the job has waited too long. A job that always outlasts its period is not hung, so the holder must
-    /// also have taken twice as long as the last success.
-    pub(super) fn is_too_slow_for(&self, job: &JobStatus) -> bool {
-        let usual = Duration::from_millis(job.last_success.as_ref().map_or(0, |run| run.ms));
-        self.firing.saturating_add(micros(MAX_WAIT)) <= job.at && self.held >= usual.saturating_mul(2)
-    }
-}
 
 /// Reads the locks of the jobs whose firing should have started by now, and gives each job its oldest blocker.
 pub(super) async fn find(client: &Leasehold, jobs: &mut [JobStatus]) -> Result<()> {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use leasehold_core::{Marker, Result, Token};
 
 use super::hung;
-use super::status::{JobStatus, Storage};
+use super::parts::Storage;
+use super::status::JobStatus;
 use super::vanished::{self, LastRunState};
 use crate::client::Leasehold;
 use crate::config::LockSettings;

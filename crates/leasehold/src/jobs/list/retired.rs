@@ -1,14 +1,13 @@
-//! Takes jobs out of the list, and says why jobs have left it.
+//! Says why jobs have left the list.
 
 use std::time::Duration;
 
 use leasehold_core::{Error, LockName, Result};
 
-use super::{BATCH_SIZE, JobStatus, read_one};
+use super::status::JobStatus;
 use crate::client::Leasehold;
-use crate::config::Config;
-use crate::jobs::facts::entry::{self, Names, RetireReason};
-use crate::jobs::facts::{listing, schedules};
+use crate::jobs::facts::entry::{Names, RetireReason};
+use crate::jobs::facts::listing::{self, BATCH_SIZE};
 
 /// A job that was retired, and has not returned to the list.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,18 +26,6 @@ impl RetiredJob {
     pub fn status(&self, at: u64) -> JobStatus {
         JobStatus::empty(self.name.clone(), at)
     }
-}
-
-/// Removes a job from the list until it runs again, and returns whether it was there. Its schedules end, and its history
-/// stays.
-pub async fn retire(client: &Leasehold, config: &Config, name: &LockName) -> Result<bool> {
-    if read_one(client, config, name).await?.is_none() {
-        return Ok(false);
-    }
-    let known = entry::read(client, name).await?;
-    entry::retire(client, name, known, RetireReason::Operator).await?;
-    schedules::end_all(client, name).await?;
-    Ok(true)
 }
 
 /// Returns those of `names` that were retired and have not returned to the list.

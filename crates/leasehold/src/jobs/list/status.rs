@@ -7,11 +7,8 @@ use std::time::Duration;
 
 use leasehold_core::{LockName, Marker};
 
-pub use self::failed::FailedFiring;
-use self::missed::Expected;
-pub use self::missed::{Miss, PassedOver};
-use super::blocked::Blocker;
 use super::hung::HungRun;
+use super::parts::{Blocker, Day, Expected, JobState, LastAttempt, PassedOver, Storage};
 use crate::config::LockSettings;
 use crate::config::period::{Period, Zone, format_in, timestamp};
 use crate::history::{EndedRun, History, PastSkip, micros};
@@ -30,54 +27,6 @@ use crate::markers;
 pub const DAYS: u64 = 30;
 /// Schedulers store their zone every hour, so one that has not done so for this long is gone.
 const SCHEDULER_SILENCE: Duration = Duration::from_secs(3 * 3600);
-
-/// The worst that is true of a job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum JobState {
-    /// It is paused and obeys pauses, so nothing is expected of it.
-    Paused,
-    /// It has not succeeded within its limit.
-    Overdue,
-    /// A firing has ended without a success, and none has succeeded since.
-    Failed,
-    /// A whole period has passed without a success, a scheduler has missed its firing, or a run hangs.
-    Late,
-    /// It has never succeeded, and is none of the above.
-    New,
-    /// Its last run succeeded.
-    Ok,
-}
-
-/// How the runs that began on one day ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Day {
-    /// Whether one succeeded.
-    pub succeeded: bool,
-    /// Whether one failed.
-    pub failed: bool,
-}
-
-/// The run that started last, of a job with a standby or retries.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LastAttempt {
-    /// The key of its period or its key.
-    pub slot: String,
-    /// Its number among the attempts at that slot, from 1.
-    pub number: u32,
-    /// Whether it took over from a run that was stopped or killed, or had lost its lease.
-    pub is_takeover: bool,
-}
-
-/// What a read has found of a job's entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Storage {
-    /// The store has it.
-    Stored,
-    /// The store lacks it.
-    Absent,
-    /// The store had it at the last read, and now has neither that nor any history of the job.
-    Lost,
-}
 
 /// A job in the list. Ages and times are as of [`at`](Self::at); times are wall-clock microseconds.
 #[derive(Debug, Clone)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::failed_firings::FailedFirings;
 use super::format::{Dated, Fact, RunLimits, StoredRun, UndonePeriod};
-use super::{AGE_TOLERANCE, Entry, RESULT_DELAY};
+use super::merged::{AGE_TOLERANCE, Entry, RESULT_DELAY};
 use crate::history::{EndedRun, Outcome, RecordText, host_of, micros};
 use crate::jobs::facts::attempts::{AttemptText, StoredAttempt};
 use crate::jobs::facts::days::Days;

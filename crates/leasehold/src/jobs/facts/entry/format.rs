@@ -4,6 +4,7 @@ use std::fmt;
 use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 
+use leasehold_core::{LockName, MAX_DURATION, Marker, MarkerKind};
 use serde::{Deserialize, Serialize};
 
 use super::failed_firings::FailedFirings;
@@ -13,6 +14,11 @@ use crate::jobs::facts::days::Days;
 use crate::jobs::facts::definition::Definition;
 use crate::jobs::facts::statement::RunningWork;
 use crate::jobs::settings::JobSettings;
+
+/// Returns a marker of the list, which lasts as long as a marker can.
+pub(super) fn marker(name: LockName, by: String, key: String, text: String) -> Marker {
+    Marker { kind: MarkerKind::Job, name, key, by, text, lasting: MAX_DURATION, age: Duration::ZERO }
+}
 
 /// A marker's text.
 #[derive(Debug, Clone, Serialize, Deserialize)]

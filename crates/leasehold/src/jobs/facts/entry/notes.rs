@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_core::{LockName, Marker};
 use serde::{Deserialize, Serialize};
 
-use super::store::marker;
+use super::format::marker;
 use crate::client::Leasehold;
 use crate::markers::{Put, new_key};
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join, join_all, try_join_all};
-use leasehold_core::{Ledger, LockName, MAX_DURATION, Marker, MarkerKind, NameError, Removal, Result};
+use leasehold_core::{Ledger, LockName, Marker, MarkerKind, NameError, Removal, Result};
 
-use super::Entry;
-use super::format::{Dated, Fact, RetireReason};
+use super::format::{Dated, Fact, RetireReason, marker};
+use super::merged::Entry;
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::history::{digest, millis};
@@ -77,10 +77,6 @@ pub(crate) async fn withdraw_start(client: &Leasehold, job: &LockName, start_key
     let text = serde_json::to_string(&dated).unwrap_or_default();
     let withdrawal = marker(job.within(client.namespace())?, client.owner().id(), new_key(), text);
     client.with_ledger(Put(withdrawal)).await.map(drop)
-}
-
-pub(super) fn marker(name: LockName, by: String, key: String, text: String) -> Marker {
-    Marker { kind: MarkerKind::Job, name, key, by, text, lasting: MAX_DURATION, age: Duration::ZERO }
 }
 
 /// Reads the entry of the job with this full name.

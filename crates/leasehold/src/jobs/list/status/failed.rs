@@ -9,15 +9,7 @@ use crate::jobs::decide::skew::Skew;
 use crate::jobs::facts::entry::notes::WAIT_NOTE_INTERVAL;
 use crate::jobs::facts::entry::{AGE_TOLERANCE, Entry, FailedFirings, RESULT_DELAY};
 use crate::jobs::facts::pauses::past::Excuses;
-
-/// A firing whose attempts have ended without a success.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FailedFiring {
-    /// When it was given up, in wall-clock microseconds. Two reads may differ by 2 s.
-    pub at: u64,
-    /// Its place among the firings that have failed in a row, from 1. `None` if that was not counted.
-    pub in_a_row: Option<u32>,
-}
+use crate::jobs::list::parts::FailedFiring;
 
 impl JobStatus {
     /// Returns whether its last run failed, and no other attempt is due or running. A scheduler's job has also failed until it

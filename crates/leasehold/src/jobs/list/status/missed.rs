@@ -13,45 +13,17 @@ use crate::jobs::facts::definition::Definition;
 use crate::jobs::facts::entry::Entry;
 use crate::jobs::facts::entry::notes::WAIT_NOTE_INTERVAL;
 use crate::jobs::facts::pauses::past::Excuses;
-use crate::jobs::list::blocked::{Blocker, LOOK_AFTER, MAX_WAIT};
+use crate::jobs::list::blocked::{LOOK_AFTER, MAX_WAIT};
 use crate::jobs::list::hung::HungRun;
+use crate::jobs::list::parts::{Blocker, Expected, Miss, PassedOver};
 
-/// Why a job has missed a firing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Miss<'a> {
-    /// A holder of one of its locks has kept a firing from starting for too long.
-    Blocked(&'a Blocker),
-    /// One of its runs has lasted too long.
-    Hung(&'a HungRun),
-    /// Nobody has started a firing.
-    Unstarted {
-        /// Its wall-clock time.
-        firing: u64,
-    },
-}
-
-/// A firing that nobody had started when a later one started. Its times are wall-clock microseconds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PassedOver {
-    /// The time of the firing.
-    pub firing: u64,
-    /// The time of the read that has found it.
-    pub noticed_at: u64,
-}
-
-/// What a job's schedulers have yet to start. Times are wall-clock microseconds.
-#[derive(Debug, Clone)]
-pub(crate) struct Expected {
-    /// The first firing since the last start that no pause has skipped.
-    pub(crate) unstarted: u64,
-    /// The first such firing that was not skipped as busy either. `None` if the times of the firings are not certain.
-    unskipped: Option<u64>,
-    /// Since when the job has waited neither for its last run, nor for that run's cooldown, nor for `--max-running`.
-    free_at: u64,
-    /// When a whole period has passed since a scheduler last showed that it has the job.
-    abandoned_at: Option<u64>,
-    /// How the clock of the host that has started the last run differs from the reader's.
-    skew: Skew,
+impl Blocker {
+    /// Returns whether the job has waited too long. A job that always outlasts its period is not hung, so the holder must
+    /// also have taken twice as long as the last success.
+    fn is_too_slow_for(&self, job: &JobStatus) -> bool {
+        let usual = Duration::from_millis(job.last_success.as_ref().map_or(0, |run| run.ms));
+        self.firing.saturating_add(micros(MAX_WAIT)) <= job.at && self.held >= usual.saturating_mul(2)
+    }
 }
 
 impl Expected {
