@@ -175,6 +175,6 @@ def test_a_crontab_on_three_hosts(own_redis: str, terminal: Terminal, chat_port:
     terminal.run(f"leasehold trigger $(leasehold jobs | grep '0 0 1 1' | cut -d ' ' -f 1)\n{fail}")
     terminal.expect("chat: job app:... has failed on ...: exit 3\nchat: job alert-test has failed on ...: exit 1")
     terminal.run(retire)
-    terminal.expect("retired alert-test")
+    terminal.expect("retired alert-test\nchat: job alert-test was retired")
     printed = terminal.log.read_text()
-    assert (len(re.findall("^report for", printed, re.MULTILINE)), printed.count("chat: ")) == (1, 2)
+    assert (len(re.findall("^report for", printed, re.MULTILINE)), printed.count("chat: ")) == (1, 3)

@@ -6,7 +6,7 @@ A docstring starts with the number that its case has in issue 73.
 import time
 
 from front_ends import SCHEDULERS, Options, Scheduler
-from rows import MINUTE, PERIOD, SHORT, row
+from rows import MINUTE, PERIOD, SECOND, SHORT, row
 from scene import Scene, daily_at, soon, watch_polling
 from support import until
 from table_lifecycle import LONG_OUTAGE
@@ -95,6 +95,25 @@ def a_firing_whose_blocker_is_broken_is_reported_as_missed(scene: Scene) -> obje
     scene.cli("forget", scene.name)
     attempt = scene.schedule(daily_at(firing)).await_run()
     return f"leasehold trigger {scene.name}" in message, outcome, attempt == (1, firing)
+
+
+@row((1, "failed"), only=SCHEDULERS)
+def a_firing_has_failed_once_the_next_supersedes_its_retry(scene: Scene) -> object:
+    """The job stays failed while the next firing runs, until that succeeds."""
+    scheduler = scene.schedule("*/6 * * * * *", retries=3, retry_delay=5 * SECOND)
+    # The first run may start late in its period.
+    scheduler.await_run()
+    scheduler.end()
+    scheduler.await_run()
+    # After this time, the retry is due later than the next firing.
+    time.sleep(2)
+    scheduler.end("fail")
+    attempt, _ = scheduler.await_run()
+    until(lambda: scene.listed()["last_failure"])
+    during_the_next_firing = scene.listed()["state"]
+    scheduler.end()
+    until(lambda: scene.listed()["state"] == "ok")
+    return attempt, during_the_next_firing
 
 
 def run_by_hand(scene: Scene, options: Options) -> object:
