@@ -2,6 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
+use std::time::Duration;
 
 use leasehold_testbed::wait;
 use serde_json::Value;
@@ -41,11 +42,16 @@ impl Webhook {
     }
 
     pub(crate) fn accept(&self) -> Notification {
+        self.accept_within(wait::TIMEOUT)
+    }
+
+    pub(crate) fn accept_within(&self, timeout: Duration) -> Notification {
         let mut accepted = None;
-        wait::until("a notification arrives", || {
+        let has_arrived = wait::within(timeout, || {
             accepted = self.0.accept().ok();
             accepted.is_some()
         });
+        assert!(has_arrived, "no notification has arrived");
         let (mut stream, _) = accepted.unwrap();
         stream.set_nonblocking(false).unwrap();
         stream.set_read_timeout(Some(wait::TIMEOUT)).unwrap();

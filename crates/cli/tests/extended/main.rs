@@ -27,11 +27,13 @@ mod limits;
 mod old_and_new;
 mod runner;
 mod sandbox;
-#[expect(dead_code, reason = "shared with other test targets")]
 #[path = "../compat/service.rs"]
 mod service;
 #[path = "../compat/version.rs"]
 mod version;
+#[expect(dead_code, reason = "shared with other test targets")]
+#[path = "../compat/webhook.rs"]
+mod webhook;
 
 #[path = "../command"]
 #[expect(dead_code, unused_imports, reason = "shared with other test targets")]

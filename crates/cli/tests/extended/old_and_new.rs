@@ -1,5 +1,6 @@
 //! Each release and the current code share each store, as in a half-upgraded fleet.
 
+mod alerts;
 mod crontabs;
 mod db;
 mod export;
@@ -87,6 +88,9 @@ fn cases(backend: &Backend) -> Vec<Case> {
         cases.extend(in_turn(store, Version::Current, release));
         if release >= Version::V0_1_3 {
             cases.extend(scheduler::cases(store, release));
+        }
+        if release >= Version::V0_1_5 {
+            cases.extend(alerts::cases(release));
         }
         if release >= Version::V0_1_4 {
             let label = format!("remembered forever, {}", release.name());
