@@ -4,10 +4,12 @@ import contextlib
 import json
 import re
 import shutil
+import socket
 from datetime import datetime, timedelta
 from urllib.parse import quote
 
 import pytest
+from crontabs import RARELY, rare_line, start_scheduler, stop_scheduler
 from fleet import Fleet
 from proxies import LOGIN, nginx_recipe
 from support import until
@@ -84,8 +86,8 @@ def explain(dialog):
     dialog.get_by_label("Reason").fill("host is gone")
 
 
-def edit_answers(page, edit):
-    """Passes the overview and the sample through `edit`, for states that a test cannot wait for."""
+def edit_answers(page, edit, path=r"/v1/overview(/locks)?$"):
+    """Passes the overview and the sample, or another path, through `edit`, for states that a test cannot wait for."""
 
     def handle(route):
         response = route.fetch()
@@ -94,7 +96,7 @@ def edit_answers(page, edit):
             edit(answer)
         route.fulfill(status=response.status, json=answer)
 
-    page.route(re.compile(r"/v1/overview(/locks)?$"), handle)
+    page.route(re.compile(path), handle)
 
 
 def test_the_table_follows_the_store(page, serve):
@@ -183,6 +185,73 @@ def test_the_page_of_a_job_has_its_state_and_its_schedule(page, processes, tmp_p
     expect(page.get_by_role("heading", level=1)).to_have_text("backupfailed")
     expect(page.locator(".facts")).to_contain_text("Next duethis period")
     expect(button(page, "Run now…")).to_have_count(0)
+
+
+@pytest.mark.parametrize("width", [360, 700, 1280])
+def test_the_list_of_jobs_has_the_schedule_and_keeps_the_line_number(page, processes, tmp_path, width):
+    crontab = tmp_path / ("a-long-release-folder/" * 8) / ("nightly-" * 10)
+    start_scheduler(processes, crontab, "\n" * 100 + rare_line("backup"))
+    page.set_viewport_size({"width": width, "height": 700})
+    page.goto(f"{processes.serve().url}/#/jobs")
+    job = row(page, "backup", "Jobs")
+    expect(job.get_by_title(f"{crontab} line 103")).to_be_visible()
+    expect(job.get_by_text("line 103")).to_be_in_viewport(ratio=0.99)
+    # The scrolling of a long table depends on this height.
+    assert job.bounding_box()["height"] == 40
+    if width > 360:
+        expect(job.get_by_text(RARELY)).to_be_in_viewport(ratio=0.99)
+
+
+def test_the_page_of_a_job_begins_with_its_runs_and_their_firings(page, processes):
+    fleet = Fleet(processes)
+    page.goto(f"{processes.serve().url}/#/locks/report")
+    expect(rows(page, "Runs")).to_have_count(1)
+    expect(page.get_by_role("heading", level=2)).to_contain_text(["Runs", "Schedule", "Holder", "Queue"])
+    expect(page.get_by_role("columnheader").nth(1)).to_have_text("For the firing at")
+    firing = rows(page, "Runs").locator("time").nth(1).get_attribute("datetime")
+    assert datetime.fromisoformat(firing) == datetime.fromisoformat(fleet.firing)
+    assert page.get_by_text("Skips").bounding_box()["y"] > rows(page, "Runs").bounding_box()["y"]
+
+
+def test_hosts_say_which_schedulers_are_alive_and_a_dead_fleet_needs_attention(page, processes, tmp_path):
+    start_scheduler(processes, tmp_path / "blog", rare_line("sitemap"), "--name", "blog")
+    shop = start_scheduler(processes, tmp_path / "shop", rare_line("backup"), "--name", "shop")
+    server = processes.serve()
+    acquire(server, "stock", holder="web-4")
+    page.goto(f"{server.url}/#/hosts")
+    expect(rows(page, "Crontabs")).to_contain_text(["blog1 alive", "shop1 alive"])
+    expect(row(page, socket.gethostname(), "Hosts")).to_contain_text("alive blog, shop")
+    expect(row(page, "web-4", "Hosts")).to_contain_text("unknown")
+
+    stop_scheduler(shop)
+    expect(rows(page, "Crontabs")).to_contain_text(["shopnone alive", "blog1 alive"])
+    warning = "Crontab shop has no live scheduler"
+    for route in ["jobs", "locks/backup"]:
+        page.goto(f"{server.url}/#/{route}")
+        expect(page.locator(f"main.{route.split('/')[0]}-page .notice")).to_contain_text(warning)
+    page.get_by_role("navigation").get_by_role("link", name="Locks").click()
+    page.get_by_role("list", name="Needs attention").get_by_text(warning).click()
+    row(page, socket.gethostname(), "Hosts").click()
+    expect(page.get_by_text("This host has a live scheduler for blog. No other host schedules blog.")).to_be_visible()
+
+
+def test_a_hang_is_told_in_the_words_of_the_alert(page, serve, cli):
+    text = "seems to hang (its run on <b>web-1</b> has taken 12h00m; its time limit is 2h)"
+
+    def hang(answer):
+        hung = {"host": "web-1", "held_ms": 43_200_000, "at_most_ms": 7_200_000}
+        answer["jobs"][0].update(state="late", late=True, missed=True, missed_text=text, hung=hung)
+
+    assert cli("run", "report", "--once", "365d", "--", "true").returncode == 0
+    server = serve()
+    acquire(server, "report", holder="web-1")
+    edit_answers(page, hang, r"/v1/jobs$")
+    page.goto(server.url)
+    expect(row(page, "report")).to_contain_text("missedweb-1")
+    finding = page.get_by_role("list", name="Needs attention").get_by_role("listitem")
+    expect(finding).to_contain_text(f"missedreportIt {text}; last success")
+    finding.click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("reportmissed")
 
 
 def test_a_name_that_fits_is_not_shortened(page, serve):

@@ -5,6 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from crontabs import rare_line, start_scheduler
 from guide import DIRECTORY, adapt, block
 from support import TIMEOUT, until
 
@@ -23,7 +24,8 @@ def scrape(server, containing):
     return until(lambda: containing in (text := server.request("GET", "/metrics").text) and text)
 
 
-def test_scrape_is_valid_and_has_the_documented_metrics(serve, cli):
+def test_scrape_is_valid_and_has_the_documented_metrics(serve, cli, processes, tmp_path):
+    start_scheduler(processes, tmp_path / "crontab", rare_line("backup"), "--name", "shop")
     assert cli("run", "report", "--once", "daily", "--overdue", "26h", "--", "true").returncode == 0
     server = serve("--allow", "break")
     for is_broken in [False, True]:
@@ -34,6 +36,7 @@ def test_scrape_is_valid_and_has_the_documented_metrics(serve, cli):
         statuses = [server.request(method, "/v1/locks/a/lease", headers=lease).status for method in ["PUT", "DELETE"]]
         assert statuses == ([410, 410] if is_broken else [200, 204])
 
+    scrape(server, 'crontab="shop"')
     text = scrape(server, 'job="report"')
     promtool("check", "metrics", stdin=text)
     documented = set(re.findall(r"leasehold_\w+", PAGE.read_text() + RULES.read_text()))

@@ -83,7 +83,7 @@ interface Job {
   missed: boolean;
   /** A predicate, such as `has missed its firing at ...`. */
   missed_text: string | null;
-  hung: { host: string; held_ms: number; limit_ms: number } | null;
+  hung: { host: string; held_ms: number } | null;
   blocked_by: { firing_at: Time | null; lock: string; host: string; held_ms: number } | null;
   failed: boolean;
   retrying: boolean;

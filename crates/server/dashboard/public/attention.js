@@ -105,7 +105,7 @@ function failingWebhook() {
   const error = feed.overview?.webhook_error;
   if (!error) return [];
   const text = `Notifications do not arrive: ${error}. The server retries them; see its log.`;
-  return [{ name: "--notify-url", href: "#/jobs", kind: "failed", text }];
+  return [{ name: "notifications", href: "#/jobs", kind: "failed", text }];
 }
 
 /** @returns {Finding[]} */

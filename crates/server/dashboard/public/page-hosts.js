@@ -59,7 +59,8 @@ function schedulerCell({ schedules, hasRunCrontab }) {
   if (schedules.length > 0) {
     return [badge("ok", "alive"), h("span.from-small", null, " ", clipped(schedules.map(crontabName).join(", ")))];
   }
-  if (hasRunCrontab) return badge("warning", "not alive");
+  // A deployment may have replaced the host, so only a crontab without any scheduler is a problem.
+  if (hasRunCrontab) return badge("stopped", "not alive");
   return h("span.muted", { title: "Only leasehold cron --name says that it is alive" }, "unknown");
 }
 
@@ -166,7 +167,7 @@ function schedulerNotice({ schedules, hasRunCrontab }) {
   const notice = (tone, text) =>
     h("p.notice", { key: "scheduler", class: tone }, icon(tone === "good" ? "check" : "alert"), h("span", null, text));
   if (schedules.length === 0) {
-    return hasRunCrontab && notice("warn", "This host has run jobs of a crontab, but has no live scheduler.");
+    return hasRunCrontab && notice("idle", "This host has run jobs of a crontab, but has no live scheduler.");
   }
   const text = `This host has a live scheduler for ${schedules.map(crontabName).join(", ")}.`;
   const alone = schedules.filter((crontab) => liveHosts(crontab).length === 1);

@@ -104,11 +104,13 @@ const folded = memo((/** @type {LockRow[]} */ locks, /** @type {string} */ openP
 });
 
 /**
- * Shows why a free lock is listed.
+ * Shows why a free lock is listed, and that the holder of a job has made it miss a firing or hangs.
  * @param {LockRow} lock
  */
-const stateCell = (lock) =>
-  lock.state === "free" && urgency(lock) > 0 ? badge(problemsOf(lock)[0]) : stateBadge(lock);
+function stateCell(lock) {
+  const showsProblem = (lock.state === "free" && urgency(lock) > 0) || lock.job?.missed;
+  return showsProblem ? badge(problemsOf(lock)[0]) : stateBadge(lock);
+}
 
 /** @param {LockRow} lock */
 function holderCell({ holders }) {
