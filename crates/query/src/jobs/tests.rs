@@ -31,7 +31,7 @@ async fn backup(period: &str, scheduled_for: Duration, later: Duration) -> JobSt
     let config = Config::load(Overrides::default()).unwrap();
     let read = async || {
         let name = LockName::parse("backup").unwrap();
-        list::read_one(&sim.host("ops"), &config, &name).await.unwrap().unwrap()
+        Box::pin(list::read_one(&sim.host("ops"), &config, &name)).await.unwrap().unwrap()
     };
     let job = sim.host("web-1").job("backup").period(period).tz("UTC").ttl(HOUR);
     let while_scheduled = async {

@@ -88,6 +88,16 @@ impl AsyncLedger<Past> for ReadPast {
     }
 }
 
+/// Reads the newest records of the lock with this full name.
+#[derive(Clone)]
+pub(crate) struct NewestRecords(pub(crate) LockName);
+
+impl AsyncLedger<Vec<(RecordId, Record)>> for NewestRecords {
+    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<(RecordId, Record)>>> {
+        Box::pin(async move { ledger.records(Some(&self.0), RecordId(0), WINDOW).await })
+    }
+}
+
 /// What the store has about a name once a record is written.
 #[derive(Debug)]
 pub(crate) struct Recorded {

@@ -6,17 +6,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use leasehold_core::{BootTime, Error, Ledger, LockName, Record, RecordId, RecordKind, Result};
+use leasehold_core::{BootTime, Error, Record, RecordKind, Result};
 use tokio_util::sync::DropGuard;
 
 use super::record::PendingRecord;
 use super::spec::RunSpec;
 use super::started::Started;
 use crate::client::Leasehold;
-use crate::client::ledger::AsyncLedger;
-use crate::history::{Outcome, RecordText, WINDOW};
+use crate::history::{Outcome, RecordText};
 use crate::jobs::facts::attempts::AttemptText;
+use crate::jobs::facts::record::NewestRecords;
 use crate::jobs::outcome::Warning;
 use crate::jobs::settings::Recording;
 use crate::markers;
@@ -91,15 +90,5 @@ impl UnstoredLoss {
                 && RecordText::of(record).outcome != Some(Outcome::Lost)
         };
         Ok(has_waited && records.iter().any(|(_, record)| is_later_run(record)))
-    }
-}
-
-/// Reads the newest records of the lock with this full name.
-#[derive(Clone)]
-struct NewestRecords(LockName);
-
-impl AsyncLedger<Vec<(RecordId, Record)>> for NewestRecords {
-    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<(RecordId, Record)>>> {
-        Box::pin(async move { ledger.records(Some(&self.0), RecordId(0), WINDOW).await })
     }
 }

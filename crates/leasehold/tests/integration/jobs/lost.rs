@@ -10,7 +10,7 @@ use leasehold::jobs::list::{self, JobState};
 use leasehold::sim::FaultStore;
 use leasehold::{Job, JobRun, Leasehold, Ledger as _, MemoryStore, RecordId, RecordKind, StopHandle};
 use tokio::sync::SetOnce;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::{HOUR, MINUTE, World, label, name};
 use crate::support::ledger::another_client;
@@ -129,7 +129,8 @@ async fn a_loss_that_waits_for_the_store_does_not_keep_its_client_from_closing()
     };
     host.job().run(work).await.unwrap_err();
     sleep(MINUTE).await;
-    let began = Instant::now();
+    let began = host.client.clock().now();
     drop(host.client.clone().close().await);
-    assert!(began.elapsed() <= secs(15), "{:?}", began.elapsed());
+    let took = host.client.clock().now().since(began);
+    assert!(took <= secs(15), "{took:?}");
 }
