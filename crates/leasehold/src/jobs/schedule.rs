@@ -8,6 +8,7 @@
 
 mod conflicts;
 mod departures;
+mod file;
 mod firing;
 mod firing_loop;
 mod inbox;
@@ -26,12 +27,13 @@ mod table;
 mod watcher;
 
 pub use self::conflicts::{ConflictChange, ConflictWatcher, name_conflicts};
+pub use self::file::CrontabFile;
 pub use self::firing::Firing;
 pub use self::keeper::Keeper;
 pub use self::launcher::Launcher;
 pub use self::progress::Progress;
 pub use self::scheduler::Scheduler;
-pub use self::table::{CrontabFile, Occasion, Table, TableLine};
+pub use self::table::{Occasion, Table, TableLine};
 pub use crate::jobs::decide::conflicts::NameConflict;
 pub use crate::jobs::decide::scheduler::firings::Firings;
 pub use crate::jobs::decide::scheduler::line::{CrontabLine, ScheduledJob};

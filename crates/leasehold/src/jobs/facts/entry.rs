@@ -8,6 +8,7 @@
 
 mod changes;
 mod failed_firings;
+mod first_retirer;
 mod format;
 mod merged;
 pub(crate) mod notes;
@@ -15,6 +16,7 @@ mod store;
 
 pub(crate) use self::changes::Start;
 pub(crate) use self::failed_firings::FailedFirings;
+pub(crate) use self::first_retirer::has_retired_first;
 pub use self::format::RetireReason;
 pub(crate) use self::format::{Dated, Fact};
 pub(crate) use self::merged::{AGE_TOLERANCE, Entry, RESULT_DELAY, newer};

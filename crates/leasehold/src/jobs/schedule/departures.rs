@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
-use leasehold_core::{LockName, MarkerKind, Result};
+use leasehold_core::{LockName, Result};
 
 use crate::client::Leasehold;
 use crate::config::Config;
 use crate::jobs::decide::scheduler::keeper::departures::{self, Departure, Fate, NamedJob, Retirement};
 use crate::jobs::decide::scheduler::keeper::step::{Review, Work};
 use crate::jobs::facts::definition::Definition;
-use crate::jobs::facts::entry::{self, Dated, Entry, Fact, Names, RetireReason};
+use crate::jobs::facts::entry::{self, Entry, Fact, Names, RetireReason};
 use crate::jobs::facts::schedules::Schedules;
-use crate::markers;
 
 pub(super) struct Departures<'a, L> {
     pub(super) client: &'a Leasehold,
@@ -101,20 +100,10 @@ impl<L: Fn(&str)> Departures<'_, L> {
 
     async fn retire(&self, job: &LockName, known: Entry, reason: RetireReason) -> Result<()> {
         entry::retire(self.client, job, known, reason).await?;
-        if self.has_retired_first(job).await.unwrap_or(true) {
+        // Schedulers that were reloaded together also retire a job together, and only one of them logs that.
+        if entry::has_retired_first(self.client, job).await.unwrap_or(true) {
             (self.log)(&format!("retired {job}, because {reason}"));
         }
         Ok(())
-    }
-
-    /// Schedulers that were reloaded together also retire a job together. Only the one with the oldest marker logs that.
-    async fn has_retired_first(&self, job: &LockName) -> Result<bool> {
-        let name = job.within(self.client.namespace())?;
-        let is_retirement = |text: &str| {
-            serde_json::from_str(text).is_ok_and(|dated: Dated| matches!(dated.fact, Fact::Retired { .. }))
-        };
-        let all = markers::list(self.client, MarkerKind::Job, &name).await?;
-        let first = all.iter().rfind(|marker| is_retirement(&marker.text));
-        Ok(first.is_none_or(|marker| marker.by == self.client.owner().id()))
     }
 }

@@ -7,8 +7,8 @@ use leasehold_core::Result;
 use leasehold_core::poison::IgnorePoison as _;
 
 use super::departures::Departures;
+use super::file::CrontabFile;
 use super::progress::Progress;
-use super::table::CrontabFile;
 use crate::client::Leasehold;
 use crate::config::Config;
 use crate::jobs::decide::scheduler::keeper::memory::Memory;

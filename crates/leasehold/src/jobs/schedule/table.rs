@@ -1,13 +1,10 @@
 //! The lines that a crontab has for one store and namespace, from one load to the next.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
-use leasehold_core::LockName;
-
+use super::file::CrontabFile;
 use super::keeper::Keeper;
 use super::progress::Progress;
-use crate::config::Config;
 use crate::jobs::decide::scheduler::edits;
 use crate::jobs::decide::scheduler::line::ScheduledJob;
 
@@ -20,15 +17,6 @@ pub enum Occasion {
     Reload,
     /// The file has no job for any store. That may be an accident, so only its commented-out lines retire.
     EmptyFile,
-}
-
-/// What a crontab's file says about the jobs that it no longer schedules.
-#[derive(Debug, Clone, Default)]
-pub struct CrontabFile {
-    /// The names of the lines that are commented out, without a namespace.
-    pub commented_out: BTreeSet<LockName>,
-    /// The configuration, whose rules may give a removed line an overdue limit.
-    pub config: Option<Arc<Config>>,
 }
 
 /// A line of a front end.

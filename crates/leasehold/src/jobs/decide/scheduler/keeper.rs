@@ -13,6 +13,7 @@
 
 pub(crate) mod departures;
 pub(crate) mod memory;
+mod own_load;
 mod removals;
 pub(crate) mod step;
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::memory::OwnLoad;
+use super::own_load::OwnLoad;
 use crate::jobs::decide::scheduler::waits::RESTORED_WITHIN;
 use crate::jobs::facts::crontabs::{Lines, StoredLine};
 use crate::jobs::facts::entry::RetireReason;

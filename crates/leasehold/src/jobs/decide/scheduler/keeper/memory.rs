@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use leasehold_core::BootTime;
 
+use super::own_load::OwnLoad;
 use super::removals::Removals;
 use crate::jobs::decide::scheduler::waits::HEARTBEAT_LIFETIME;
 use crate::jobs::facts::crontabs::{self, Changes, Join, Lines, Stop, StoredLine};
@@ -69,38 +70,6 @@ impl Memory {
     pub(super) fn new_key(&mut self) -> String {
         self.keys_used += 1;
         format!("{}-{}", self.id, self.keys_used)
-    }
-}
-
-/// The scheduler's last load.
-#[derive(Debug, Default)]
-pub(super) struct OwnLoad {
-    /// Whether the crontab has a name.
-    pub(super) is_named: bool,
-    pub(super) lines: Arc<Lines>,
-    pub(super) version: String,
-    /// The jobs of the file's commented-out lines. They are no part of the version.
-    pub(super) commented_out: BTreeSet<String>,
-    pub(super) is_file_empty: bool,
-    /// The id under which the load is stored next. It stays after a failure, so that retries leave no parts behind.
-    pub(super) id: String,
-    /// When the store learnt of the load.
-    pub(super) stored_at: Option<BootTime>,
-}
-
-impl OwnLoad {
-    /// Returns whether the keeper stores its version, and compares it with the others.
-    pub(super) fn compares_versions(&self) -> bool {
-        self.is_named && (!self.is_file_empty || !self.commented_out.is_empty())
-    }
-
-    /// Returns whether the keeper must stay, because another scheduler may yet leave a line behind.
-    pub(super) fn awaits_other_versions(&self) -> bool {
-        self.is_named && (!self.lines.is_empty() || !self.commented_out.is_empty())
-    }
-
-    pub(super) fn has_job(&self, job: &str) -> bool {
-        self.lines.iter().any(|line| line.job == job)
     }
 }
 
