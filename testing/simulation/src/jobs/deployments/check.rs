@@ -4,12 +4,15 @@
 //! 2. No line runs a firing from before it was there, or one that a pause has skipped: [`firings`].
 //! 3. Five stops of a firing are resumed at once, and later ones after their delay: [`firings`].
 //! 4. A job that a running scheduler has is listed, and a deployment raises no alert for it: [`listings`].
-//! 5. A generated name that was removed leaves the list, and never counts as missed or failed: [`listings`].
+//! 5. A job whose line was removed, commented out or withdrawn leaves the list, unless its limit or another crontab keeps it.
+//!    Any other job stays, and a lost one is missed: [`retirements`] and [`listings`].
+//! 6. Each retirement is logged once, with its reason: [`retirements`].
 
 mod coverage;
 mod firings;
 mod job;
 mod listings;
+mod retirements;
 #[cfg(test)]
 mod tests;
 
@@ -39,7 +42,11 @@ pub(super) fn verify(plan: &Plan, journal: &Journal) -> Verdict {
                 verdict.violations.push(format!("{name}, the list at {}: {rule}", timestamp(listing.at)));
             }
         }
+        if let Err(rule) = retirements::check_log(&job) {
+            verdict.violations.push(format!("{name}: {rule}"));
+        }
         coverage::count_job(&job, &mut verdict.tally);
+        coverage::count_retirements(&job, &mut verdict.tally);
     }
     coverage::count_rollouts(plan, journal, &mut verdict.tally);
     verdict

@@ -6,6 +6,8 @@ use crate::jobs::calendar::MINUTE;
 
 /// The value of `--name`.
 pub(super) const CRONTAB_NAME: &str = "app";
+/// The name of a second crontab, which is never deployed.
+pub(super) const OTHER_CRONTAB_NAME: &str = "other";
 
 /// Fires every `step` minutes, from the minute `first` of each hour. The step divides an hour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +61,8 @@ pub(super) struct Line {
     pub(super) argument: usize,
     /// The time that its work takes, in milliseconds.
     pub(super) work: i64,
+    /// Whether it has an overdue limit, which is longer than a scenario. No edit changes that.
+    pub(super) has_limit: bool,
 }
 
 impl Line {

@@ -8,10 +8,11 @@ use leasehold::jobs::JobOptions;
 use leasehold::jobs::schedule::{CrontabLine, Occasion, ScheduledJob};
 use leasehold::{Leasehold, LockName};
 
-use super::crontab::{CRONTAB_NAME, Form, is_generated};
-use super::journal::{Load, LoadEnd};
+use super::crontab::{Form, is_generated};
+use super::journal::{Load, LoadEnd, Message};
 use super::plan::TTL;
 use super::stage::{Stage, Work};
+use crate::jobs::calendar::DAY;
 use crate::jobs::cron;
 use crate::jobs::cron::daemon::{Entry, Setup};
 use crate::jobs::fleet::duration;
@@ -21,13 +22,15 @@ use crate::jobs::link::Link;
 pub(super) struct Process {
     pub(super) stage: Rc<Stage>,
     pub(super) id: usize,
+    /// The value of `--name`.
+    pub(super) crontab: Option<&'static str>,
 }
 
 impl Setup for Process {
     type Command = Work;
 
     fn crontab_name(&self) -> Option<String> {
-        if self.stage.plan.is_named { Some(CRONTAB_NAME.to_owned()) } else { None }
+        self.crontab.map(str::to_owned)
     }
 
     fn client(&self, link: &Arc<Link>) -> Leasehold {
@@ -37,6 +40,15 @@ impl Setup for Process {
 
     fn entries(&self, version: usize, link: &Arc<Link>) -> Result<Vec<Entry<Work>>, Box<dyn Error>> {
         (0..self.stage.plan.versions[version].len()).map(|number| self.entry(version, number, link)).collect()
+    }
+
+    fn commented_out(&self, version: usize) -> &[String] {
+        self.stage.plan.commented_out.get(&version).map_or(&[], Vec::as_slice)
+    }
+
+    fn note_log(&self, text: &str) {
+        let message = Message { process: self.id, at: self.stage.now(), text: text.to_owned() };
+        self.stage.journal.borrow_mut().messages.push(message);
     }
 
     fn note_load(&self, version: usize, occasion: Occasion) {
@@ -65,6 +77,7 @@ impl Process {
             options: JobOptions {
                 once: Some(written.schedule.to_string().parse()?),
                 tz: Some("UTC".parse()?),
+                overdue: if written.has_limit { Some(duration(DAY)) } else { None },
                 ..JobOptions::default()
             },
             ttl: duration(TTL),

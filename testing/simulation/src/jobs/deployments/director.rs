@@ -11,9 +11,10 @@ use leasehold::jobs::list::{Index, JobStatus};
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
+use super::crontab::{CRONTAB_NAME, OTHER_CRONTAB_NAME};
 use super::daemon::Process;
 use super::journal::{Health, Journal, Listing};
-use super::plan::{Method, Pause, Plan, Rollout, SECOND, Stop};
+use super::plan::{Canary, Method, Pause, Plan, Rollout, SECOND, Stop};
 use super::stage::Stage;
 use crate::jobs::calendar::MINUTE;
 use crate::jobs::cron::daemon::Handle;
@@ -23,6 +24,8 @@ use crate::jobs::pause;
 
 /// How long a scenario goes on after its last rollout.
 const AFTERMATH: i64 = 80 * SECOND;
+/// How long it goes on besides after a canary, so that a lost job of the canary is missed.
+const AFTER_CANARY: i64 = 2 * MINUTE;
 /// The longest time between two reads of the list.
 const MAX_LIST_INTERVAL: i64 = 35 * SECOND;
 /// How long a line that restarts its own scheduler is watched.
@@ -66,6 +69,7 @@ struct Fleet {
 impl Fleet {
     async fn deploy(&mut self) {
         let plan = self.stage.plan.clone();
+        let _other = plan.other_crontab.map(|version| self.start_as(Some(OTHER_CRONTAB_NAME), version));
         self.schedulers = (0..plan.hosts).map(|_| self.start(0)).collect();
         if plan.self_restarts > 0 {
             return self.restart_during_runs().await;
@@ -74,14 +78,31 @@ impl Fleet {
             self.stage.sleep_until(rollout.at).await;
             self.roll_out(*rollout).await;
         }
+        if let Some(canary) = plan.canary.clone() {
+            self.try_canary(canary).await;
+        }
         sleep(duration(AFTERMATH)).await;
     }
 
     fn start(&mut self, version: usize) -> Handle<Process> {
+        self.start_as(if self.stage.plan.is_named { Some(CRONTAB_NAME) } else { None }, version)
+    }
+
+    fn start_as(&mut self, crontab: Option<&'static str>, version: usize) -> Handle<Process> {
         let id = self.started;
         self.started += 1;
         let link = Link::new(self.stage.world.clone(), id, None);
-        Handle::start(Process { stage: self.stage.clone(), id }, link, version)
+        Handle::start(Process { stage: self.stage.clone(), id, crontab }, link, version)
+    }
+
+    async fn try_canary(&mut self, canary: Canary) {
+        self.stage.sleep_until(canary.at).await;
+        let schedulers: Vec<_> = canary.stops.iter().map(|_| self.start(canary.version)).collect();
+        for (scheduler, (after, stop)) in schedulers.iter().zip(canary.stops) {
+            sleep(duration(after)).await;
+            scheduler.stop(stop).await;
+        }
+        sleep(duration(AFTER_CANARY)).await;
     }
 
     async fn roll_out(&mut self, Rollout { at: _, version, hosts, method, gap, stop }: Rollout) {

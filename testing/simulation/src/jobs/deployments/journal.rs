@@ -12,6 +12,7 @@ pub(super) struct Journal {
     pub(super) loads: Vec<Load>,
     pub(super) runs: Vec<Run>,
     pub(super) listings: Vec<Listing>,
+    pub(super) messages: Vec<Message>,
     /// What has gone wrong that no scenario plans.
     pub(super) errors: Vec<String>,
     /// When the scenario ended.
@@ -50,6 +51,14 @@ pub(super) enum Ending {
     Stopped,
     Killed,
     Lost,
+}
+
+/// A sentence that a scheduler's keeper has logged.
+#[derive(Debug, Clone)]
+pub(super) struct Message {
+    pub(super) process: usize,
+    pub(super) at: i64,
+    pub(super) text: String,
 }
 
 /// One read of the list of jobs.
@@ -106,6 +115,9 @@ impl fmt::Display for Journal {
             let firing = timestamp(*firing);
             events.push((*from, format!("scheduler {process} runs {job} of version {version} for {firing}")));
             events.push((*to, format!("the run of {job} ends: {ending:?}")));
+        }
+        for Message { process, at, text } in &self.messages {
+            events.push((*at, format!("scheduler {process} logs: {text}")));
         }
         for Listing { at, jobs } in &self.listings {
             events.push((*at, format!("list: {jobs:?}")));

@@ -1,7 +1,9 @@
 //! What a seed decides: the versions of the crontab, their rollouts, and a pause. Times are in milliseconds.
 
 mod rare;
+mod retirements;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
@@ -23,7 +25,7 @@ const SCHEDULES: [Schedule; 5] = [
     Schedule::every(6),
 ];
 const ROLLOUTS: usize = 3;
-/// One in this many seeds has each of the [`rare`] plans.
+/// One in this many seeds has each of the [`rare`] plans, and each of those for [`retirements`].
 const RARE_EVERY: u64 = 25;
 
 /// A scenario.
@@ -37,7 +39,15 @@ pub struct Plan {
     /// When the hosts start with the first version.
     pub(super) start: i64,
     pub(super) versions: Vec<Vec<Line>>,
+    /// By version, the jobs whose lines it has as comments.
+    pub(super) commented_out: BTreeMap<usize, Vec<String>>,
+    /// The version whose file has no job.
+    pub(super) empty_file: Option<usize>,
+    /// The version that a second crontab runs all the time.
+    pub(super) other_crontab: Option<usize>,
     pub(super) rollouts: Vec<Rollout>,
+    /// It follows the rollouts.
+    pub(super) canary: Option<Canary>,
     pub(super) pause: Option<Pause>,
     /// This many of the first runs restart their own scheduler.
     pub(super) self_restarts: usize,
@@ -67,6 +77,15 @@ pub(super) enum Method {
     Recreate {
         downtime: i64,
     },
+}
+
+/// Further schedulers that run another version for a while. The others never reload.
+#[derive(Debug, Clone)]
+pub(super) struct Canary {
+    pub(super) at: i64,
+    pub(super) version: usize,
+    /// For each of its schedulers, how long after the step before it is ended, and how.
+    pub(super) stops: Vec<(i64, Stop)>,
 }
 
 #[derive(Debug, Clone)]
@@ -108,7 +127,11 @@ impl Plan {
             catch_up: pick(rng, &[0, HOUR]),
             start: hour - rng.i64(15 * SECOND..30 * SECOND),
             versions: vec![lines],
+            commented_out: BTreeMap::new(),
+            empty_file: None,
+            other_crontab: None,
             rollouts: Vec::new(),
+            canary: None,
             pause: None,
             self_restarts: 0,
             reader_remembers: rng.bool(),
@@ -119,6 +142,10 @@ impl Plan {
             3 => return rare::late_last_run(plan, hour, rng),
             4 => return rare::removal_at_firing(plan, hour, rng),
             5 => return rare::hasty_rollbacks(plan, hour, rng),
+            6 => return retirements::canary(plan, hour, Stop::Drain(0), rng),
+            7 => return retirements::canary(plan, hour, Stop::Kill, rng),
+            8 => return retirements::named_lines(plan, hour, rng),
+            9 => return retirements::empty_file(plan, hour, rng),
             _ => {}
         }
         plan.draw_rollouts(hour, rng);
@@ -127,7 +154,38 @@ impl Plan {
             let from = plan.start + rng.i64(0..2) * MINUTE + SECOND;
             plan.pause = Some(Pause { job, time: from..from + rng.i64(40 * SECOND..3 * MINUTE) });
         }
+        plan.draw_limits_and_comments(rng);
         plan
+    }
+
+    /// Gives some named lines an overdue limit, and has the versions that lack a named line show it as a comment.
+    fn draw_limits_and_comments(&mut self, rng: &mut Rng) {
+        let named = self.versions.iter().flatten().filter(|line| line.form != Form::Unnamed);
+        let jobs: BTreeSet<_> = named.map(|line| line.job(self.is_named)).collect();
+        for job in jobs {
+            let has_limit = rng.u8(..3) == 0;
+            for line in self.versions.iter_mut().flatten().filter(|line| line.job(self.is_named) == job) {
+                line.has_limit = has_limit;
+            }
+            let has_comment = rng.bool();
+            for version in 0..self.versions.len() {
+                if has_comment && self.line(version, &job).is_none() {
+                    self.commented_out.entry(version).or_default().push(job.clone());
+                }
+            }
+        }
+    }
+
+    pub(super) fn is_commented_out(&self, version: usize, job: &str) -> bool {
+        self.commented_out.get(&version).is_some_and(|names| names.iter().any(|name| name == job))
+    }
+
+    /// Returns whether two versions differ in no name and no schedule, so that schedulers cannot tell them apart.
+    pub(super) fn are_alike(&self, one: usize, other: usize) -> bool {
+        let lines = |version: usize| -> BTreeSet<_> {
+            self.versions[version].iter().map(|line| (line.job(true), line.schedule.to_string())).collect()
+        };
+        lines(one) == lines(other)
     }
 
     /// Returns the line that a version has for a job.
@@ -199,6 +257,7 @@ fn draw_line(program: usize, rng: &mut Rng) -> Line {
         release: 0,
         argument: 0,
         work: rng.i64(longest_work / 3..longest_work),
+        has_limit: false,
     }
 }
 
@@ -224,15 +283,25 @@ impl fmt::Display for Plan {
                 let job = line.job(*is_named);
                 writeln!(
                     f,
-                    "version {version}: {} {} ({:?}, {job})",
+                    "version {version}: {} {} ({:?}, {job}, limit: {})",
                     line.schedule,
                     line.command(),
-                    line.form
+                    line.form,
+                    line.has_limit
                 )?;
             }
         }
+        for (version, jobs) in &self.commented_out {
+            writeln!(f, "version {version} has commented out {jobs:?}")?;
+        }
+        if let Some(version) = self.other_crontab {
+            writeln!(f, "another crontab has version {version}")?;
+        }
         for Rollout { at, version, hosts, method, gap: _, stop } in &self.rollouts {
             writeln!(f, "{:.3}: version {version} to {hosts} hosts, {method:?}, {stop:?}", timestamp(*at))?;
+        }
+        if let Some(Canary { at, version, stops }) = &self.canary {
+            writeln!(f, "{:.3}: a canary with version {version}, {stops:?}", timestamp(*at))?;
         }
         if let Some(Pause { job, time }) = &self.pause {
             writeln!(f, "{job} is paused from {} to {}", timestamp(time.start), timestamp(time.end))?;

@@ -12,6 +12,8 @@ pub(super) const MOMENT: i64 = SECOND / 2;
 pub(super) const HEARTBEAT: i64 = 10 * SECOND;
 /// For how long a scheduler that was killed still counts as running.
 const SILENCE: i64 = 30 * SECOND;
+/// How long after its last stop a newer version counts as withdrawn.
+pub(super) const WITHDRAWAL: i64 = 30 * SECOND;
 
 pub(super) struct Job<'a> {
     pub(super) plan: &'a Plan,
@@ -53,11 +55,12 @@ impl<'a> Job<'a> {
         let mut later = loads.iter().filter(|load| load.from > old.from);
         if self.plan.is_named {
             let gone_at = self.signed_off_at(old);
-            return later.any(|load| {
-                let looks_at =
-                    if load.from > gone_at + MOMENT { load.from } else { gone_at + HEARTBEAT + MOMENT };
-                looks_at + MOMENT < load.to.min(time)
-            });
+            return self.is_withdrawn_by(time, old)
+                || later.any(|load| {
+                    let looks_at =
+                        if load.from > gone_at + MOMENT { load.from } else { gone_at + HEARTBEAT + MOMENT };
+                    self.compares_versions(load) && looks_at + MOMENT < load.to.min(time)
+                });
         }
         // Without a name, a scheduler knows only its own reloads, and the schedules of the jobs that it has.
         later.any(|load| {
@@ -68,6 +71,33 @@ impl<'a> Job<'a> {
             let ends_it = schedule != Some(old_line.schedule) && (has_had_line || schedule.is_some());
             ends_it && load.from >= old.to && load.from + MOMENT < load.to.min(time)
         })
+    }
+
+    /// Returns whether a load belongs to the deployed crontab, and its file has a job or a commented-out line.
+    fn compares_versions(&self, load: &Load) -> bool {
+        let has_comment = self.plan.commented_out.contains_key(&load.version);
+        self.plan.other_crontab != Some(load.version)
+            && (self.plan.empty_file != Some(load.version) || has_comment)
+    }
+
+    /// Returns the loads until `time` that schedulers cannot tell from the `old` one.
+    pub(super) fn alike(&self, old: &Load, time: i64) -> Vec<&'a Load> {
+        let loads = self.journal.loads.iter();
+        loads.filter(|load| load.from <= time && self.plan.are_alike(load.version, old.version)).collect()
+    }
+
+    /// Returns whether all schedulers of the `old` load's version were stopped, and another must have noticed that by `time`.
+    pub(super) fn is_withdrawn_by(&self, time: i64, old: &Load) -> bool {
+        let alike = self.alike(old, time);
+        if !alike.iter().all(|load| load.end == Some(LoadEnd::Stopped) && load.from + MOMENT < load.to) {
+            return false;
+        }
+        let stopped_at = alike.iter().map(|load| load.to).max().unwrap_or(time);
+        let noticed_at = stopped_at + WITHDRAWAL + HEARTBEAT + 2 * MOMENT;
+        let has_lines =
+            |load: &Load| self.compares_versions(load) && self.plan.empty_file != Some(load.version);
+        noticed_at < time
+            && self.journal.loads.iter().any(|load| has_lines(load) && load.covers(stopped_at, noticed_at))
     }
 
     /// Returns from when on the other schedulers can know that a load has ended.

@@ -1,9 +1,9 @@
 //! Checks which jobs the list has, and its alerts.
 
 use super::firings::{Firing, GRACE};
-use super::job::{HEARTBEAT, Job, MOMENT};
+use super::job::{Job, MOMENT};
+use super::retirements::{is_retired_by_all, may_be_retired, must_be_missed, must_be_retired};
 use crate::jobs::check::stops::ALERTING_STOP;
-use crate::jobs::deployments::crontab::is_generated;
 use crate::jobs::deployments::journal::{Ending, Health, Listing, Run};
 use crate::jobs::deployments::plan::SECOND;
 
@@ -21,6 +21,9 @@ pub(super) fn check(job: &Job<'_>, listing: &Listing) -> Result<(), &'static str
     };
     if must_be_retired(job, at) {
         return Err("it is still listed, although its line was removed");
+    }
+    if health == Health::Fine && must_be_missed(job, at) {
+        return Err("it has no alert, although it has lost its schedulers");
     }
     let undone = undone_runs(job, at);
     if let Some(alerting) = undone.iter().filter(|run| run.ending == Ending::Stopped).nth(ALERTING_STOP - 1) {
@@ -40,14 +43,19 @@ pub(super) fn check(job: &Job<'_>, listing: &Listing) -> Result<(), &'static str
             return Ok(());
         }
         // The checks of the firings decide whether such work had to be resumed.
-        let is_true = health == Health::Failed && undone.last().is_some_and(|run| run.to + GRACE < at);
+        let has_failed = |run: &&Run| run.to + GRACE < at || is_superseded_after_kill(job, run, at);
+        let is_true = health == Health::Failed && undone.last().is_some_and(has_failed);
         return if is_true { Ok(()) } else { Err("it has an alert, although no work is missing") };
     }
-    if is_generated(job.name) { Err("it counts as missed or failed after its removal") } else { Ok(()) }
+    if is_retired_by_all(job) && may_be_retired(job, at) {
+        Err("it counts as missed or failed after its removal")
+    } else {
+        Ok(())
+    }
 }
 
 fn must_be_listed(job: &Job<'_>, at: i64) -> bool {
-    if !is_generated(job.name) {
+    if !may_be_retired(job, at) {
         return job.loads.iter().any(|(load, _)| load.from + MOMENT < load.to.min(at));
     }
     job.loads.iter().any(|(first, _)| {
@@ -62,15 +70,10 @@ fn must_be_listed(job: &Job<'_>, at: i64) -> bool {
     })
 }
 
-pub(super) fn must_be_retired(job: &Job<'_>, at: i64) -> bool {
-    // A removed line still starts a firing that was due, which lists its job until a scheduler looks again.
-    let last_start = job.runs.iter().rfind(|run| run.from < at + MOMENT).map_or(0, |run| run.from);
-    let has_looked = job
-        .journal
-        .loads
-        .iter()
-        .any(|load| load.from.max(last_start) + HEARTBEAT + 2 * MOMENT < load.to.min(at));
-    is_generated(job.name) && job.is_absent_at(at, |_| true) && has_looked
+/// A firing whose run has died has failed once a later firing starts, because nobody takes it over any more.
+fn is_superseded_after_kill(job: &Job<'_>, run: &Run, at: i64) -> bool {
+    run.ending == Ending::Killed
+        && job.runs.iter().any(|next| next.firing > run.firing && next.from < at + MOMENT)
 }
 
 fn last_success<'a>(job: &Job<'a>, at: i64) -> Option<&'a Run> {
@@ -105,7 +108,7 @@ fn has_returned_too_late(job: &Job<'_>, at: i64) -> bool {
 fn was_unattended(job: &Job<'_>, at: i64) -> bool {
     let since = last_success(job, at).map_or(0, |run| run.from);
     let mut attending: Vec<_> = job.journal.loads.iter().collect();
-    attending.retain(|load| is_generated(job.name) || job.line(load.version).is_some());
+    attending.retain(|load| is_retired_by_all(job) || job.line(load.version).is_some());
     attending.iter().any(|last| {
         let until = last.to + GRACE - MOMENT;
         (since..at).contains(&until) && !attending.iter().any(|load| load.overlaps(last.to + 1, until))

@@ -1,10 +1,12 @@
 //! Shows the checker written journals that break its rules. Times are seconds after a whole hour.
 
+use std::collections::BTreeMap;
+
 use super::verify;
 use crate::jobs::calendar::HOUR;
 use crate::jobs::deployments::crontab::{Form, Line, Schedule};
 use crate::jobs::deployments::journal::Ending::{self, Completed, Lost, Stopped};
-use crate::jobs::deployments::journal::{Health, Journal, Listing, Load, LoadEnd, Run};
+use crate::jobs::deployments::journal::{Health, Journal, Listing, Load, LoadEnd, Message, Run};
 use crate::jobs::deployments::plan::{Pause, Plan, SECOND};
 
 const START: i64 = -200;
@@ -17,6 +19,7 @@ const OLD: Line = Line {
     release: 0,
     argument: 0,
     work: SECOND,
+    has_limit: false,
 };
 /// It has that firing too.
 const EDITED: Line = Line { schedule: Schedule::every(20), release: 1, ..OLD };
@@ -43,7 +46,11 @@ impl Case {
             catch_up: 0,
             start: at(START),
             versions: Vec::new(),
+            commented_out: BTreeMap::new(),
+            empty_file: None,
+            other_crontab: None,
             rollouts: Vec::new(),
+            canary: None,
             pause: None,
             self_restarts: 0,
             reader_remembers: false,
@@ -88,6 +95,26 @@ impl Case {
             to: at(time + 1),
             ending,
         });
+        self
+    }
+
+    fn ended(mut self, time: i64, end: LoadEnd) -> Self {
+        let process = self.journal.loads.last().unwrap().process;
+        self.journal.end_load(process, end, at(time));
+        self
+    }
+
+    /// Has the last load show the job's line as a comment.
+    fn commented_out(mut self) -> Self {
+        self.plan.commented_out.insert(self.plan.versions.len() - 1, vec![self.job.clone()]);
+        self
+    }
+
+    /// Has the last scheduler that still runs log a retirement.
+    fn retired(mut self, time: i64, reason: &str) -> Self {
+        let process = self.journal.loads.iter().rfind(|load| load.end.is_none()).unwrap().process;
+        let text = format!("retired {}, because {reason}", self.job);
+        self.journal.messages.push(Message { process, at: at(time), text });
         self
     }
 
@@ -209,7 +236,7 @@ fn stops_must_back_off_and_raise_an_alert() {
 #[test]
 fn a_removed_name_must_leave_the_list_quietly() {
     let removed = || Case::of(&[OLD]).run(0, Stopped).restart(1, 1, &[]);
-    removed().listed(2, Some(Health::Fine)).listed(30, None).assert_passes();
+    removed().listed(2, Some(Health::Fine)).retired(3, "it is gone").listed(30, None).assert_passes();
     removed().listed(30, Some(Health::Fine)).assert_breaks("still listed");
     removed().listed(2, Some(Health::Missed)).assert_breaks("after its removal");
     removed().listed(2, Some(Health::Failed)).assert_breaks("after its removal");
@@ -229,4 +256,45 @@ fn a_rollback_after_the_grace_has_missed_the_firing() {
     let rolled_back_at = |time| Case::of(&[OLD]).restart(-5, 5, &[MOVED]).restart(time - 5, time, &[OLD]);
     rolled_back_at(70).listed(80, Some(Health::Missed)).assert_passes();
     rolled_back_at(30).listed(80, Some(Health::Missed)).assert_breaks("no work is missing");
+}
+
+#[test]
+fn a_named_line_retires_unless_its_limit_guards_it() {
+    let named = Line { form: Form::Named, ..OLD };
+    let limited = Line { has_limit: true, ..named };
+    let removed = |line| Case::of(&[line]).run(0, Completed).reload(10, &[]);
+    removed(named).listed(90, None).assert_passes();
+    removed(named).listed(90, Some(Health::Fine)).assert_breaks("still listed");
+    removed(limited).listed(90, Some(Health::Fine)).assert_passes();
+    removed(limited).listed(90, None).assert_breaks("is missing");
+    removed(limited).commented_out().listed(90, Some(Health::Fine)).assert_breaks("still listed");
+}
+
+#[test]
+fn an_empty_file_retires_nothing() {
+    let mut case = Case::of(&[OLD]).run(0, Completed).reload(10, &[]);
+    case.plan.empty_file = Some(1);
+    case.listed(90, None).assert_breaks("is missing");
+}
+
+#[test]
+fn only_a_canary_that_has_stopped_retires() {
+    let frequent = Line { schedule: Schedule::every(1), ..OLD };
+    let canary = |end| Case::of(&[]).load(1, 10, &[frequent]).ended(20, end);
+    canary(LoadEnd::Stopped).listed(90, None).assert_passes();
+    canary(LoadEnd::Stopped).listed(30, None).assert_breaks("is missing");
+    canary(LoadEnd::Stopped).listed(90, Some(Health::Fine)).assert_breaks("still listed");
+    canary(LoadEnd::Killed).listed(300, Some(Health::Missed)).assert_passes();
+    canary(LoadEnd::Killed).listed(300, Some(Health::Fine)).assert_breaks("has no alert");
+    canary(LoadEnd::Killed).listed(300, None).assert_breaks("is missing");
+}
+
+#[test]
+fn a_retirement_is_logged_once_with_its_reason() {
+    let removed = || Case::of(&[OLD]).run(0, Completed).reload(10, &[]).listed(11, Some(Health::Fine));
+    removed().listed(30, None).assert_breaks("without a message");
+    removed().retired(12, "it is gone").retired(13, "it is gone").assert_breaks("logged twice");
+    removed().retired(5, "it is gone").assert_breaks("had to stay");
+    removed().commented_out().retired(12, "it is gone").assert_breaks("wrong reason");
+    removed().commented_out().retired(12, "its line is commented out").assert_passes();
 }

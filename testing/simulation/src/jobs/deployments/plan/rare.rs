@@ -12,7 +12,7 @@ fn rollout(at: i64, version: usize, method: Method) -> Rollout {
     Rollout { at, version, hosts: 1, method, gap: 1, stop: Stop::Drain(0) }
 }
 
-fn seldom_line(rng: &mut Rng) -> Line {
+pub(super) fn seldom_line(rng: &mut Rng) -> Line {
     Line { schedule: Schedule::every(30), work: 5 * SECOND, ..draw_line(0, rng) }
 }
 
@@ -63,7 +63,13 @@ pub(super) fn hasty_rollbacks(base: Plan, hour: i64, rng: &mut Rng) -> Plan {
         rollouts.push(rollout(at, 1, Method::Reload));
         rollouts.push(rollout(at + rng.i64(40..110), 0, pick(rng, &[Method::Reload, Method::NewBeforeOld])));
     }
-    Plan { rollouts, ..removal(base, Schedule::every(30), SECOND, rng) }
+    let mut plan = Plan { rollouts, ..removal(base, Schedule::every(30), SECOND, rng) };
+    if rng.bool() {
+        // A named line retires a round later.
+        plan.versions[0][1].form = Form::Named;
+        plan.rollouts.iter_mut().skip(1).step_by(2).for_each(|rollback| rollback.at += 10 * SECOND + 40);
+    }
+    plan
 }
 
 /// Returns a plan for one host, whose version 1 removes a line with a generated name.
