@@ -45,6 +45,58 @@ fn a_single_read_at_the_end_of_a_stopped_run_shows_no_failure() {
     assert!(output.status.success(), "{text}");
 }
 
+/// Runs one scenario of each incident. The part `alert-simulation` runs 500.
+#[test]
+#[cfg_attr(xtask, heavy)]
+fn alerts_keep_their_rules() {
+    let (output, text) = run(&["--jobs", "--alerts", "--scenarios", "15"]);
+    assert!(output.status.success(), "{text}");
+    println!("{text}");
+}
+
+/// Replays a scenario of alerts. Its plan and events must have these words, or the seed no longer shows what it is kept for.
+fn replay_alerts(seed: &str, words: &[&str]) {
+    let (output, text) = run(&["--jobs", "--alerts", "--replay", seed]);
+    assert!(output.status.success(), "{text}");
+    for word in words {
+        assert!(text.contains(word), "no {word:?} in {text}");
+    }
+}
+
+#[test]
+fn a_job_whose_retries_are_overtaken_by_its_next_firing_is_reported() {
+    replay_alerts("32", &["Overruns", "Seconds(10)", "retries: 3", "sends Failed"]);
+}
+
+#[test]
+fn a_dead_fleet_with_only_nightly_jobs_is_reported() {
+    replay_alerts("36", &["DeadFleet", "Nightly", "sends Missed"]);
+}
+
+#[test]
+fn a_weekly_run_that_hangs_is_reported() {
+    replay_alerts("120", &["Hangs", "Weekly", "sends Missed"]);
+}
+
+#[test]
+fn fixing_a_failing_unnamed_line_closes_its_alert() {
+    replay_alerts("70", &["incident Fix", "is_named: false", "sends Retired"]);
+}
+
+#[test]
+fn wrong_clocks_do_not_make_an_uneven_schedule_overdue() {
+    // The hosts are ahead of the monitor in the first, and behind it in the second.
+    for seed in ["30", "90"] {
+        replay_alerts(seed, &["Uneven", "overdue: 90000", "SilentWithWrongClocks: 1"]);
+    }
+}
+
+#[test]
+fn a_restart_during_a_cooldown_misses_no_firing() {
+    replay_alerts("145", &["at_least: 720000", "ends: Stopped", "SentMissed: 0"]);
+    replay_alerts("198", &["at_least: 180000", "incident Deployment", "SentMissed: 0"]);
+}
+
 #[test]
 fn same_seed_gives_the_same_events() {
     let events = |seed| run(&["--jobs", "--replay", seed, "--periods", "8"]).1;

@@ -76,7 +76,7 @@ events! {
     FailureHeldBack: "A firing has failed, but fewer in a row than `--alert-after` asks for.",
     FailedOftenEnough: "As many firings in a row have failed as `--alert-after` asks for.",
     HangThatBlocks: "A run has blocked a firing for so long that it had to be reported.",
-    HangBeyondAtMost: "A run had to be reported because it went on after `at_most`.",
+    HangBeyondAtMost: "Monitored work has gone on after `at_most`.",
     HangWithoutLimit: "A run had to be reported because it took over an hour, and far longer than usual.",
     SentFailed: "The monitor has sent `failed`.",
     SentMissed: "The monitor has sent `missed`.",

@@ -117,10 +117,10 @@ impl Firing<'_> {
         );
 
         let mut problems = Vec::new();
-        for index in 0..runs.len() {
+        for (index, run) in runs.iter().enumerate() {
             let Some(mut problem) = self.after_run(index, tally) else { continue };
             let may_be_held_back = job.plan.alert_after > streak.at_least.max(1);
-            if may_be_held_back || success.is_some_and(|success| success.from < runs[index].from) {
+            if may_be_held_back || success.is_some_and(|success| success.from < run.from) {
                 problem.report_by = None;
             }
             if streak.at_most < job.plan.alert_after {

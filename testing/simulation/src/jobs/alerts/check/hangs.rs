@@ -1,7 +1,7 @@
 //! The second rule: a run that hangs is reported, and one that is merely slow is not.
 
 use super::job::{Job, overlaps};
-use super::{DEADLINE, DELAY, GRACE, PROMPT, Problem, REQUESTS};
+use super::{DEADLINE, DELAY, PROMPT, Problem, REQUESTS};
 use crate::jobs::alerts::journal::{Ending, News, Run};
 use crate::jobs::alerts::plan::TTL;
 use crate::jobs::calendar::HOUR;
@@ -11,7 +11,6 @@ use crate::jobs::check::{Event, Tally};
 struct Limit {
     text: &'static str,
     event: Event,
-    news: &'static [News],
     /// An alert is false before this time.
     earliest: i64,
     /// An alert is due if the run lasts until this time.
@@ -21,10 +20,14 @@ struct Limit {
 pub(super) fn problems(job: &Job<'_>, tally: &mut Tally) -> Vec<Problem> {
     let mut problems = Vec::new();
     for run in &job.runs {
+        if let Some(problem) = overrun(job, run) {
+            tally.add(Event::HangBeyondAtMost);
+            problems.push(problem);
+        }
         // The store shows a run until its lease has expired.
         let shown_until = run.to + if matches!(run.ending, Ending::Killed | Ending::Lost) { TTL } else { 0 };
         let limits = [Some(blocking_limit(job, run)), time_limit(job, run)];
-        for Limit { text, event, news, earliest, latest } in limits.into_iter().flatten() {
+        for Limit { text, event, earliest, latest } in limits.into_iter().flatten() {
             if earliest >= shown_until {
                 continue;
             }
@@ -32,7 +35,13 @@ pub(super) fn problems(job: &Job<'_>, tally: &mut Tally) -> Vec<Problem> {
             let is_due = job.postpone(earliest, latest) < run.to && !job.may_be_unrecorded(run);
             tally.add_if(event, is_due);
             let report_by = if is_due { Some(latest) } else { None };
-            problems.push(Problem { text, firing: run.firing, news, since: earliest, report_by });
+            problems.push(Problem {
+                text,
+                firing: run.firing,
+                news: &[News::Missed],
+                since: earliest,
+                report_by,
+            });
         }
     }
     problems
@@ -54,24 +63,26 @@ fn blocking_limit(job: &Job<'_>, run: &Run) -> Limit {
     Limit {
         text: "has a run that blocks later firings",
         event: Event::HangThatBlocks,
-        news: &[News::Missed],
         earliest: (first_blocked + DEADLINE - job.margin).max(twice - REQUESTS),
         latest: (surely_blocked + DEADLINE + job.margin).max(twice) + DELAY,
     }
 }
 
-/// A run may last until `at_most`, or else for an hour and four times as long as the longest recent success.
+/// A run loses its lease at `at_most`, and is then a failed attempt under the first rule. An alert is true, but not due, while
+/// its work goes on.
+fn overrun(job: &Job<'_>, run: &Run) -> Option<Problem> {
+    let since = job.end_of(run) + REQUESTS;
+    if run.to <= since {
+        return None;
+    }
+    let text = "has work that outlasts at_most";
+    Some(Problem { text, firing: run.firing, news: &[News::Failed, News::Missed], since, report_by: None })
+}
+
+/// A run without `at_most` may last for an hour, and four times as long as the longest recent success.
 fn time_limit(job: &Job<'_>, run: &Run) -> Option<Limit> {
     if job.line.at_most > 0 {
-        let limit = run.from + job.line.at_most;
-        return Some(Limit {
-            text: "has a run that outlasts at_most",
-            event: Event::HangBeyondAtMost,
-            news: &[News::Failed, News::Missed],
-            earliest: limit + REQUESTS,
-            // A run that has lost its lease at the limit has failed, which `--alert-after` may hold back.
-            latest: if job.plan.alert_after == 1 { limit + GRACE } else { i64::MAX },
-        });
+        return None;
     }
     // The last success is always recent, and any other may be.
     let durations = earlier_durations(job, run);
@@ -79,7 +90,6 @@ fn time_limit(job: &Job<'_>, run: &Run) -> Option<Limit> {
     Some(Limit {
         text: "has a run that takes far longer than usual",
         event: Event::HangWithoutLimit,
-        news: &[News::Missed],
         earliest: limit(*durations.last()?) - REQUESTS,
         latest: limit(*durations.iter().max()?) + DELAY,
     })

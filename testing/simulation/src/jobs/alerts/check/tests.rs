@@ -50,7 +50,8 @@ impl Case {
     /// Ends the scheduler that has started last.
     fn stop(mut self, end: LoadEnd, time: i64) -> Self {
         let load = self.journal.loads.last_mut().unwrap();
-        (load.to, load.end) = (at(time), Some(end));
+        load.to = at(time);
+        load.end = Some(end);
         self
     }
 
@@ -210,11 +211,13 @@ fn a_run_that_blocks_a_firing_for_ten_minutes_must_be_reported() {
 }
 
 #[test]
-fn a_run_that_goes_on_after_at_most_must_be_reported_although_it_has_a_retry() {
-    let line = Line { at_most: MINUTE, retries: 1, retry_delay: 10 * MINUTE, ..NIGHTLY };
-    let case = |end| Case::of(line, 900).run(0, 0, end, TimedOut).run(0, 660, 661, Succeeded);
-    case(60).passes();
-    case(400).breaks("outlasts at_most");
+fn a_run_that_reaches_at_most_has_failed_even_if_its_work_goes_on() {
+    let line = Line { at_most: MINUTE, ..NIGHTLY };
+    let hanging = || Case::of(line, DAY + 100).run(0, 0, 4000, TimedOut).runs(&[DAY], Succeeded);
+    hanging().send(News::Failed, 90).send(News::Succeeded, DAY + 10).passes();
+    hanging().send(News::Failed, 4010).send(News::Succeeded, DAY + 10).breaks("has failed");
+    let retried = Case::of(Line { retries: 1, retry_delay: MINUTE, ..line }, 900);
+    retried.run(0, 0, 400, TimedOut).run(0, 120, 121, Succeeded).passes();
 }
 
 #[test]
