@@ -7,7 +7,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, OptionFuture, Shared, join};
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
-    BootTime, Clock, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Owner, Record, RecordId,
+    BootTime, Clock, Error, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Owner, Record, RecordId,
     RecordKind, Result,
 };
 
@@ -18,6 +18,7 @@ use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::history::{History, Outcome, RecordText, WINDOW};
 use crate::jobs::settings::{JobSettings, Recording};
+use crate::markers;
 
 /// Each host raises the overdue warning at most once in this interval.
 const OVERDUE_INTERVAL: Duration = Duration::from_secs(3600);
@@ -88,9 +89,17 @@ impl AsyncLedger<Past> for ReadPast {
     }
 }
 
-/// Reads the newest records of the lock with this full name.
+/// Reads the newest records of the lock with this full name. After each error that may pass, `retry` decides whether to go on.
+pub(crate) async fn wait_for_records(
+    client: &Leasehold,
+    name: LockName,
+    retry: &mut impl FnMut(&Error) -> bool,
+) -> Result<Vec<(RecordId, Record)>> {
+    markers::persist(client, NewestRecords(name), retry).await
+}
+
 #[derive(Clone)]
-pub(crate) struct NewestRecords(pub(crate) LockName);
+struct NewestRecords(LockName);
 
 impl AsyncLedger<Vec<(RecordId, Record)>> for NewestRecords {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<(RecordId, Record)>>> {

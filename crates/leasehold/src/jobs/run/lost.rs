@@ -15,10 +15,9 @@ use super::started::Started;
 use crate::client::Leasehold;
 use crate::history::{Outcome, RecordText};
 use crate::jobs::facts::attempts::AttemptText;
-use crate::jobs::facts::record::NewestRecords;
+use crate::jobs::facts::record::wait_for_records;
 use crate::jobs::outcome::Warning;
 use crate::jobs::settings::Recording;
-use crate::markers;
 
 /// The longest outage that a run waits out. A scheduler's command keeps its place under `--max-running` for that long.
 const MAX_OUTAGE: Duration = Duration::from_secs(300);
@@ -76,8 +75,8 @@ impl UnstoredLoss {
             has_waited = true;
             since_loss() < MAX_OUTAGE && !client.client.shared.queues.is_closed()
         };
-        let read = NewestRecords(self.spec.full_name(client)?);
-        let records = match markers::persist(client, read, &mut retry).await {
+        let name = self.spec.full_name(client)?;
+        let records = match wait_for_records(client, name, &mut retry).await {
             Ok(records) => records,
             Err(error) if error.may_be_outage() => return Err(error),
             // The store is there, but does not show its history to this user.
