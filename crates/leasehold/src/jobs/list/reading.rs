@@ -182,6 +182,9 @@ impl Reading {
     /// Returns whether the run that started last may not have ended. It may have started the moment that another ended.
     fn may_be_running(&self) -> bool {
         let Self { entry, history, .. } = self;
+        if vanished::follows_success(entry, history) {
+            return true;
+        }
         let ended = [&history.ok, &history.failed, &entry.succeeded, &entry.failed].into_iter().flatten();
         let newest = ended.map(EndedRun::started_ago).min();
         entry.started.as_ref().is_some_and(|(ago, _)| newest.is_none_or(|other| other > *ago + AGE_TOLERANCE))

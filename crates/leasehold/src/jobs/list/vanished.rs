@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::status::JobStatus;
-use crate::history::{EndedRun, History, micros};
+use crate::history::{EndedRun, History, micros, millis};
 use crate::jobs::decide::limits::START_ALLOWANCE;
 use crate::jobs::facts::entry::{AGE_TOLERANCE, Entry, RESULT_DELAY};
 
@@ -28,8 +28,26 @@ pub(super) enum LastRunState {
     Certain(EndedRun),
 }
 
+/// Returns whether the run that started last has no result, and began just as the one before it succeeded, as after a wait for
+/// that run. Their ages cannot tell which came first, but their tokens can.
+pub(super) fn follows_success(entry: &Entry, history: &History) -> bool {
+    let (Some((started, _)), Some(run), Some(ok)) = (&entry.started, &entry.last_run, &entry.succeeded)
+    else {
+        return false;
+    };
+    let mut ends = [&history.ok, &history.failed, &entry.succeeded, &entry.failed].into_iter().flatten();
+    // An older version, which stores no clock, would store its result without a token.
+    entry.started_at.is_some()
+        && ok.token.is_some()
+        && ok.ago.abs_diff(*started) <= AGE_TOLERANCE
+        && ends.all(|end| end.token < Some(run.token) && end.ago + AGE_TOLERANCE >= *started)
+}
+
 /// Returns the age and host of the run that started last, unless its end is known.
 fn open_start<'a>(entry: &'a Entry, history: &History) -> Option<&'a (Duration, String)> {
+    if follows_success(entry, history) {
+        return entry.started.as_ref();
+    }
     let ends = [&history.ok, &history.failed, &entry.succeeded, &entry.failed];
     let newest = ends.into_iter().flatten().map(|run| run.ago).chain(history.last_run_ago).min();
     // A start is written in the background, and may arrive after the end.
@@ -50,9 +68,11 @@ pub(super) fn judge(
         None => *age <= ago,
     });
     let reason = if is_broken { EndedRun::BROKEN } else { EndedRun::VANISHED };
-    // Its end is unknown, so it is dated at its start.
+    // Its end is unknown, so it is dated at its start, but clearly after the success before it.
+    let ended = entry.succeeded.as_ref().map_or(ago, |ok| ago.min(ok.ago.saturating_sub(AGE_TOLERANCE)));
     let run = EndedRun {
-        ago,
+        ago: ended,
+        ms: millis(ago.saturating_sub(ended)),
         host,
         reason: Some(reason.to_owned()),
         slot: entry.last_run.as_ref().map(|run| run.work.key.clone()),

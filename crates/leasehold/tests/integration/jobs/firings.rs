@@ -80,6 +80,30 @@ async fn assert_death_is_a_failed_firing(after: OnceAfter, ttl: Duration) {
 }
 
 #[tokio::test]
+async fn a_run_that_has_waited_for_the_previous_one_and_dies_has_failed() {
+    let timeline = Timeline::new().await;
+    let sim = &timeline.fleet.sim;
+    let host = sim.host("dying");
+    let job = host.job("report").period("32,33 * * * *").tz("UTC").ttl(MINUTE);
+    let mut schedule = Box::pin(job.schedule(async |_| {
+        sim.sleep(2 * MINUTE).await;
+        Ok::<_, &str>(())
+    }));
+    let run = async {
+        tokio::select! {
+            ended = &mut schedule => panic!("{ended:?}"),
+            () = sim.sleep(5 * MINUTE) => {}
+        }
+    };
+    sim.until(run).await;
+    sim.cut_off(&host);
+    timeline.idle(5 * MINUTE).await;
+    let job = timeline.last();
+    assert_eq!((job.state(), job.failures_in_a_row()), (JobState::Failed, Some(1)));
+    assert_eq!(job.last_failure.unwrap().reason.as_deref(), Some("vanished"));
+}
+
+#[tokio::test]
 async fn a_run_that_a_deployment_stops_just_before_the_next_firing_has_not_failed() {
     let timeline = Timeline::new().await;
     timeline.run(timeline.job(EVERY_FIVE), 6 * MINUTE + 40 * SECOND, &[Hangs]).await;
