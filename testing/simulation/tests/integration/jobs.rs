@@ -98,6 +98,11 @@ fn a_restart_during_a_cooldown_misses_no_firing() {
 }
 
 #[test]
+fn a_run_that_dies_after_waiting_for_the_one_before_it_is_reported() {
+    replay_alerts("381", &["work: 450000", "report ends: Killed", "sends Failed for report"]);
+}
+
+#[test]
 fn same_seed_gives_the_same_events() {
     let events = |seed| run(&["--jobs", "--replay", seed, "--periods", "8"]).1;
     let first = events("1");

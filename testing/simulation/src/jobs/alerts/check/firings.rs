@@ -202,13 +202,18 @@ impl Firing<'_> {
         if let Some(takeover) = self.runs.get(index + 1) {
             return self.if_late(problem, wait.until + PROMPT - job.margin, takeover);
         }
-        let is_excused = self.is_dropped_by(wait.until)
-            || (self.is_superseded(&wait) && !job.has_downtime_between(run.to, wait.until));
-        if !is_excused {
+        let is_dropped = self.is_dropped_by(wait.until);
+        if !is_dropped && (!self.is_superseded(&wait) || job.has_downtime_between(run.to, wait.until)) {
             return Some(problem);
         }
-        // A deployment stops the runs of a healthy job, but does not kill them.
-        if run.ending == Ending::Stopped { None } else { Some(Problem { report_by: None, ..problem }) }
+        // A deployment stops the runs of a healthy job, but does not kill them. Work is lost only if nothing takes their place.
+        let in_time = run.to..=wait.until + PROMPT + job.margin;
+        let is_replaced = job.runs.iter().any(|later| in_time.contains(&later.from));
+        let is_harmless = is_dropped || is_replaced || wait.obstacles.contains(&Obstacle::Pause);
+        if run.ending == Ending::Stopped && is_harmless {
+            return None;
+        }
+        Some(Problem { report_by: None, ..problem })
     }
 
     /// Returns the problem if the run that ends it has started after the time `limit`.

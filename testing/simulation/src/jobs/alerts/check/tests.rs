@@ -150,6 +150,20 @@ fn a_run_that_a_deployment_stops_is_no_failure() {
 }
 
 #[test]
+fn a_stopped_run_has_failed_unless_the_firing_that_supersedes_it_starts() {
+    let restarted = || {
+        let stopped = Case::of(EVERY_FIVE_MINUTES, 1100).run(0, 0, 350, Stopped).stop(LoadEnd::Stopped, 350);
+        stopped.start(0, 355)
+    };
+    let replaced = || restarted().run(300, 355, 356, Succeeded).runs(&[600, 900], Succeeded);
+    let lost = || restarted().runs(&[600, 900], Succeeded);
+    replaced().passes();
+    replaced().send(News::Failed, 352).send(News::Succeeded, 370).breaks("false alert");
+    lost().send(News::Failed, 450).send(News::Succeeded, 610).passes();
+    lost().breaks("has not started");
+}
+
+#[test]
 fn firings_that_wait_for_a_cooldown_or_meet_a_pause_must_not_be_reported() {
     let cooling = || {
         let line = Line { at_least: 12 * MINUTE, ..EVERY_FIVE_MINUTES };
