@@ -167,9 +167,10 @@ impl<'a> Finished<'a> {
     }
 
     /// Lets a scheduler's run that has lost its lease stay until it can record that. Nobody is waiting for its exit code,
-    /// and its scheduler can do nothing without the store.
+    /// and it stays only if its scheduler knows that its work is over.
     async fn outwait_outage(&self, signals: &mut Signals) {
-        if !self.run.bookkeeper.has_scheduler() || signals.termination_signal().is_some() {
+        let has_loss = self.run.bookkeeper.has_unstored_loss();
+        if !has_loss || signals.termination_signal().is_some() || !failure_note::end() {
             return;
         }
         let Some(record) = self.run.bookkeeper.take_lost_record() else { return };

@@ -311,6 +311,11 @@ impl<'a> Bookkeeper<'a> {
         }
     }
 
+    /// Returns whether the run has lost its lease in an outage, and has yet to record that.
+    pub(crate) fn has_unstored_loss(&self) -> bool {
+        matches!(*self.stage.borrow(), Stage::Finished { unstored_loss: Some(_), .. })
+    }
+
     /// Takes the record of a run that has lost its lease in an outage. The future writes it once the store is back.
     pub(crate) fn take_lost_record(&self) -> Option<impl Future<Output = ()>> {
         let (record, loss) = match self.stage.take() {

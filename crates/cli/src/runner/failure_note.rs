@@ -2,12 +2,16 @@
 //!
 //! The scheduler must write that message, because a run may be killed, or its output redirected. But only the run knows
 //! whether a retry is left.
+//!
+//! A run that stays to record a lost lease ends its note first. That tells the scheduler that the run's work is over.
 
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Command};
 use std::sync::OnceLock;
+
+use rustix::process::{Signal, getppid, kill_process};
 
 use crate::sys::ffi;
 
@@ -16,31 +20,43 @@ pub(crate) const NOTE_VARIABLE: &str = "LEASEHOLD_FIRING_NOTE";
 /// Above the numbers that a line's redirections may use.
 const MIN_DESCRIPTOR: i32 = 100;
 const MAX_BYTES: u64 = 4096;
+/// Ends a note. A closed socket would not do, because a line's shell may close the socket before the run begins.
+const END: &str = "\0";
 
 static TO_SCHEDULER: OnceLock<UnixStream> = OnceLock::new();
 
 /// The scheduler's end of the socket.
-pub(crate) struct FailureNote(UnixStream);
+pub(crate) struct FailureNote {
+    socket: UnixStream,
+    received: Vec<u8>,
+}
 
 impl FailureNote {
     /// Starts a `run` that can send a note.
     pub(crate) fn spawn(run: &mut Command) -> io::Result<(Child, Self)> {
-        let (own, theirs) = UnixStream::pair()?;
-        own.set_nonblocking(true)?;
+        let (socket, theirs) = UnixStream::pair()?;
+        socket.set_nonblocking(true)?;
         let theirs = ffi::make_inheritable(theirs.into(), MIN_DESCRIPTOR)?;
         let child = run.env(NOTE_VARIABLE, theirs.as_raw_fd().to_string()).spawn()?;
-        Ok((child, Self(own)))
+        Ok((child, Self { socket, received: Vec::new() }))
+    }
+
+    /// Returns whether the run has [ended](end) its note.
+    pub(crate) fn has_ended(&mut self) -> bool {
+        self.receive();
+        self.received.ends_with(END.as_bytes())
     }
 
     /// Returns the note of a run that has exited, if it has sent one.
-    pub(crate) fn read(self) -> Option<String> {
-        let mut bytes = Vec::new();
-        // This fails after the last byte if a process that the run has left still has the other end.
-        drop(self.0.take(MAX_BYTES).read_to_end(&mut bytes));
-        if bytes.is_empty() {
-            return None;
-        }
-        Some(String::from_utf8_lossy(&bytes).into_owned())
+    pub(crate) fn read(mut self) -> Option<String> {
+        self.receive();
+        let text = String::from_utf8_lossy(&self.received).replace(END, "");
+        if text.is_empty() { None } else { Some(text) }
+    }
+
+    fn receive(&mut self) {
+        // This fails after the last byte while any process still has the other end.
+        drop((&self.socket).take(MAX_BYTES).read_to_end(&mut self.received));
     }
 }
 
@@ -52,7 +68,13 @@ pub(crate) fn connect() {
     }
 }
 
-/// Returns whether the scheduler has got the note. One of an older version has not, nor has one that was killed.
+/// Returns whether the scheduler has got the note. It has not if it gave the run no socket, or was killed.
 pub(crate) fn send(note: &str) -> bool {
     TO_SCHEDULER.get().is_some_and(|mut socket| socket.write_all(note.as_bytes()).is_ok())
+}
+
+/// Tells the scheduler that this run's work is over, although its process stays. Returns whether the scheduler has learnt that.
+pub(crate) fn end() -> bool {
+    // The scheduler looks at its runs whenever it gets a SIGCHLD.
+    send(END) && getppid().is_some_and(|scheduler| kill_process(scheduler, Signal::CHILD).is_ok())
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::jobs::schedule::Firing;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::entry::Entry;
@@ -33,8 +33,9 @@ struct Running {
     child: Child,
     /// Names the job, its line and its firing.
     title: String,
-    note: FailureNote,
-    _turn: Turn,
+    note: Option<FailureNote>,
+    /// `None` once its work is over. A run that only waits for one store must not hold up the lines that need no store, or another.
+    turn: Option<Turn>,
     exit_code: oneshot::Sender<u8>,
 }
 
@@ -115,24 +116,42 @@ impl Children {
             process.env_remove(name);
         }
         // In a group of its own, it gets a Ctrl-C once, from the scheduler.
-        let (child, note) = FailureNote::spawn(process.process_group(0))?;
+        process.process_group(0);
+        let (child, note) = if self.may_take_note() {
+            let (child, note) = FailureNote::spawn(&mut process)?;
+            (child, Some(note))
+        } else {
+            (process.spawn()?, None)
+        };
         let pid = ffi::pid_of(&child).ok_or(io::ErrorKind::NotFound)?;
         let origin = entry.job.line.as_ref().map_or("", |line| &line.origin);
         let title =
             format!("{} ({origin}): the run for {}", entry.job.name, entry.job.firings.describe(firing.at()));
         let (sender, exited) = oneshot::channel();
         let id = child.id();
-        self.running.borrow_mut().insert(pid, Running { child, title, note, _turn: turn, exit_code: sender });
+        let running = Running { child, title, note, turn: Some(turn), exit_code: sender };
+        self.running.borrow_mut().insert(pid, running);
         Ok((id, exited))
     }
 
-    /// Collects the processes that have exited, and as process 1 also the orphans of others.
+    /// Returns whether the next run gets a socket for its note. Without one, it logs the note itself.
+    ///
+    /// An older version would pass the socket on to its command. And a large `--max-running` must not use up the descriptors,
+    /// so the sockets get a quarter of them.
+    fn may_take_note(&self) -> bool {
+        let sockets = self.running.borrow().values().filter(|run| run.note.is_some()).count();
+        let has_room = getrlimit(Resource::Nofile).current.is_none_or(|limit| (sockets as u64) < limit / 4);
+        has_room && self.has_own_program()
+    }
+
+    /// Collects the processes that have exited, and as process 1 also the orphans of others. Also frees the turns of those
+    /// whose work is over.
     pub(super) fn reap(&self) {
         let mut running = self.running.borrow_mut();
         let exited = running.extract_if(|_, run| !matches!(run.child.try_wait(), Ok(None)));
         for (_, Running { mut child, title, note, exit_code, .. }) in exited {
             let code = child.wait().map_or(exit::BUG, exit::from_status);
-            match note.read() {
+            match note.and_then(FailureNote::read) {
                 Some(note) => self.printer.warn(format_args!("{title} ended with exit code {code}: {note}")),
                 None if code == exit::OK => {}
                 None => self.printer.warn(format_args!("{title} ended with exit code {code}")),
@@ -140,11 +159,21 @@ impl Children {
             // Its line may not wait for it, or may have been reloaded.
             let _ = exit_code.send(code);
         }
+        for run in running.values_mut() {
+            if run.note.as_mut().is_some_and(FailureNote::has_ended) {
+                run.turn = None;
+            }
+        }
         orphans::reap_as_init(&running.keys().copied().collect::<Vec<_>>());
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.running.borrow().is_empty()
+    }
+
+    /// Returns whether the work of any run is not over.
+    pub(super) fn has_work(&self) -> bool {
+        self.running.borrow().values().any(|run| run.turn.is_some())
     }
 
     /// Sends a signal to each `run`, which passes it on to its command.

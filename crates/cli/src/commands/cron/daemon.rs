@@ -74,10 +74,10 @@ pub(super) async fn run(
     };
     let signed_off = scheduled.stop();
     children.reap();
-    if stop == Signal::TERM && !drain.is_zero() && !children.is_empty() {
+    if stop == Signal::TERM && !drain.is_zero() && children.has_work() {
         printer.notice("", format_args!("waiting up to {} for the running jobs", exact(drain)));
         let mut drained = pin!(tokio::time::sleep(drain));
-        while !children.is_empty() {
+        while children.has_work() {
             tokio::select! {
                 () = &mut drained => break,
                 next = stops.next() => {

@@ -1,6 +1,7 @@
 //! `leasehold cron`: each firing succeeds once, through kills, restarts and reloads.
 #![cfg_attr(xtask, with(redlock))]
 
+mod children;
 mod conflicts;
 mod deployments;
 mod messages;

@@ -16,10 +16,15 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The first attempt never ends.
 const SCRIPT: &str = "echo >> ran; [ $LEASE_ATTEMPT != 1 ] || exec sleep 600";
 
-fn start_scheduler(store: &Fixture) -> Process {
+/// Returns a crontab whose job is due.
+fn crontab() -> String {
     let schedule = now().in_tz(noon_zone()).unwrap().strftime("%-S %-M %-H * * ?");
     let line = format!("leasehold run j --ttl 6s --grace 500ms -c '{SCRIPT}'");
-    store.write("crontab", &format!("CRON_TZ={}\n{schedule} {line}\n", noon_zone()));
+    format!("CRON_TZ={}\n{schedule} {line}\n", noon_zone())
+}
+
+fn start_scheduler(store: &Fixture) -> Process {
+    store.write("crontab", &crontab());
     start(store, &["cron", "crontab"])
 }
 
@@ -80,6 +85,18 @@ fn a_run_with_a_standby_is_recorded_as_lost_on_redis() {
 #[test]
 fn a_run_with_a_standby_is_recorded_as_lost_on_postgres() {
     the_history_has_one_lost_run(Kind::Postgres, start_standby);
+}
+
+#[test]
+fn a_run_that_waits_to_record_its_loss_holds_up_no_other_line_and_no_drain_on_redis() {
+    let Some(store) = Fixture::start(Kind::Redis) else { return };
+    let other = "* * * * * ? leasehold run other --store sqlite:other.db -c '[ ! -e ran ] || echo >> other'";
+    store.write("crontab", &format!("{}{other}\n", crontab()));
+    let scheduler = start(&store, &["cron", "crontab", "--max-running", "1", "--drain", "10m"]);
+    begin_outage(&store);
+    wait::until("the line of the other store runs", || !store.read("other").is_empty());
+    scheduler.signal("TERM");
+    assert_eq!(scheduler.wait().exit_code(), 0, "{}", store.read("stderr"));
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::jobs::facts::record::wait_for_records;
 use crate::jobs::outcome::Warning;
 use crate::jobs::settings::Recording;
 
-/// The longest outage that a run waits out. A scheduler's command keeps its place under `--max-running` for that long.
+/// The longest outage that a run waits out.
 const MAX_OUTAGE: Duration = Duration::from_secs(300);
 
 /// A run whose lease has expired, and whose loss the store may not know.
