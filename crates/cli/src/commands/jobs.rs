@@ -147,8 +147,11 @@ pub(crate) async fn jobs(args: JobsArgs, global: &Global, printer: Printer) -> R
     } else if printer.level >= 0 || !check {
         print(&table(&jobs));
     }
-    for warning in &crontab_warnings {
-        printer.warn(format::sanitize(warning));
+    // A check that finds no problem prints nothing, because cron would mail that.
+    if !check || !jobs.is_empty() {
+        for warning in &crontab_warnings {
+            printer.warn(format::sanitize(warning));
+        }
     }
     if let Some(last) = failures.pop() {
         failures.iter().for_each(|failure| printer.error(failure));

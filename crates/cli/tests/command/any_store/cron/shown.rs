@@ -53,6 +53,11 @@ fn a_deployment_shows_as_a_stop_and_then_as_a_crontab_without_a_scheduler() {
     wait::until("jobs warns", || env.run(&["jobs"]).stderr.contains(DEAD));
     let jobs = env.run(&["jobs"]);
     assert!(jobs.exit_code() == 0 && jobs.stdout.contains("was stopped "), "{jobs:?}");
+    let checked = env.run(&["jobs", "--check=overdue"]);
+    assert!(
+        checked.exit_code() == 0 && checked.stdout.is_empty() && checked.stderr.is_empty(),
+        "{checked:?}"
+    );
 }
 
 #[test]
