@@ -15,6 +15,7 @@ use crate::config::period::{Period, Zone};
 use crate::engine::state::LeaseInner;
 
 const TURNS: usize = 16;
+const NOTE_TURNS: usize = 4;
 /// For how long schedules start without a check of the login, after one that the store has not answered.
 const LOGIN_CHECK_PAUSE: Duration = Duration::from_secs(60);
 
@@ -31,6 +32,7 @@ pub(crate) struct ActiveSchedule {
 #[derive(Debug)]
 pub(crate) struct Schedulers {
     turns: Semaphore,
+    note_turns: Semaphore,
     /// The latest read of the requests to run a job. It is `None` if it has failed.
     pub(crate) requests: SharedRead<Option<Arc<[Marker]>>>,
     /// The reader of those requests, whose type belongs to a higher layer.
@@ -47,6 +49,7 @@ impl Default for Schedulers {
     fn default() -> Self {
         Self {
             turns: Semaphore::new(TURNS),
+            note_turns: Semaphore::new(NOTE_TURNS),
             requests: SharedRead::default(),
             inbox: Mutex::default(),
             active: Mutex::default(),
@@ -61,6 +64,12 @@ impl Schedulers {
     /// Waits for a turn to use the store, because thousands of jobs may fire together.
     pub(crate) async fn turn(&self) -> Option<SemaphorePermit<'_>> {
         self.turns.acquire().await.ok()
+    }
+
+    /// Waits for a turn to note that a firing is waiting. The notes have a queue of their own, so that on a slow store a
+    /// thousand of them do not go before the requests of the job that may start.
+    pub(crate) async fn note_turn(&self) -> Option<SemaphorePermit<'_>> {
+        self.note_turns.acquire().await.ok()
     }
 
     /// Returns the reader of the requests, and creates it if no scheduler has one.

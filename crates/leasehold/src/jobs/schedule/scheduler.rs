@@ -172,6 +172,7 @@ async fn take_turn<L: Launcher>(firing_loop: &mut FiringLoop, launcher: &L) -> O
 async fn note_wait(client: &Leasehold, job: &LockName) {
     let mut delay = FIRST_WAIT_NOTE;
     while client.client.sleep_while_open(delay).await.is_ok() {
+        let _turn = client.client.schedulers.note_turn().await;
         Note::Waiting.write(client, job, WAIT_NOTE_INTERVAL * 3).await;
         delay = WAIT_NOTE_INTERVAL;
     }

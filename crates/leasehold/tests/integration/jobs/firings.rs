@@ -4,16 +4,20 @@ use std::cell::Cell;
 use std::future::{pending, ready};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use leasehold::config::{OnceAfter, Pattern};
 use leasehold::jobs::list::JobState;
 use leasehold::jobs::schedule::{Firing, Firings, Launcher, Progress, ScheduledJob, Scheduler, TryResult};
 use leasehold::jobs::{JobOptions, JobSettings, Rules, pauses};
 use leasehold::markers::OnceSpec;
-use leasehold::{JobRun, Zone};
+use leasehold::{JobRun, Op, Zone};
+use tokio::time::sleep;
 
 use super::timeline::Run::{Fails, Hangs, Succeeds};
 use super::timeline::{OK, SECOND, Timeline};
 use super::{DAY, HOUR, MINUTE, World, name, succeed};
+use crate::support::ledger::client_with_ledger_faults;
+use crate::support::paused;
 
 const NONE: [&str; 0] = [];
 const EVERY_FIVE: &str = "2-59/5 * * * *";
@@ -212,20 +216,17 @@ impl Launcher for FullLauncher {
     }
 }
 
-#[tokio::test]
-async fn a_firing_may_wait_for_its_turn_while_its_scheduler_lives() {
-    let timeline = Timeline::new().await;
-    let sim = &timeline.fleet.sim;
+fn line(job: &str) -> ScheduledJob {
     let firings = Firings::of_crontab(EVERY_FIVE, &Zone::default()).unwrap();
     let options = JobOptions {
         once: Some(firings.as_period().clone()),
         tz: Some(Zone::default()),
         ..JobOptions::default()
     };
-    let job = ScheduledJob {
-        name: name("report"),
+    ScheduledJob {
+        name: name(job),
         also: Vec::new(),
-        settings: JobSettings::resolve(options, &World::new().config.lock("report"), Rules::Command).unwrap(),
+        settings: JobSettings::resolve(options, &World::new().config.lock(job), Rules::Command).unwrap(),
         excludes_standby: false,
         ttl: MINUTE,
         firings,
@@ -234,7 +235,14 @@ async fn a_firing_may_wait_for_its_turn_while_its_scheduler_lives() {
         siblings: Default::default(),
         overrun_advice: Default::default(),
         line: None,
-    };
+    }
+}
+
+#[tokio::test]
+async fn a_firing_may_wait_for_its_turn_while_its_scheduler_lives() {
+    let timeline = Timeline::new().await;
+    let sim = &timeline.fleet.sim;
+    let job = line("report");
     let launcher = FullLauncher { is_waiting: Cell::new(false) };
     let mut scheduler =
         Scheduler::new(sim.host("a"), job, Progress::new(sim.clock().wall_micros()), |_| {}).unwrap();
@@ -249,6 +257,37 @@ async fn a_firing_may_wait_for_its_turn_while_its_scheduler_lives() {
     assert_eq!(timeline.changes(), NONE);
     timeline.idle(5 * MINUTE).await;
     assert_eq!(timeline.changes(), ["01:01 missed 00:32"]);
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn the_notes_of_many_waiting_firings_do_not_crowd_a_slow_store() {
+    let (store, client) = client_with_ledger_faults();
+    let launchers = [(); 50].map(|()| FullLauncher { is_waiting: Cell::new(false) });
+    let schedulers = launchers.iter().enumerate().map(async |(number, launcher)| {
+        let progress = Progress::new(client.clock().wall_micros());
+        let job = line(&format!("job-{number}"));
+        Scheduler::new(client.clone(), job, progress, |_| {}).unwrap().run(launcher).await;
+    });
+    let count_requests = async {
+        while !launchers.iter().all(|launcher| launcher.is_waiting.get()) {
+            paused::settle().await;
+        }
+        // The notes are due after 15 s.
+        sleep(14 * SECOND).await;
+        store.cut();
+        let before = store.requests(Op::Ledger);
+        sleep(2 * SECOND).await;
+        let unanswered = store.requests(Op::Ledger) - before;
+        store.heal();
+        sleep(SECOND).await;
+        (unanswered, store.requests(Op::Ledger) - before)
+    };
+    let (unanswered, all) = tokio::select! {
+        counts = count_requests => counts,
+        _ = join_all(schedulers) => panic!("the schedulers have ended"),
+    };
+    // One of them may be the scheduler's read of the triggers.
+    assert!(unanswered <= 5 && all >= launchers.len(), "{unanswered} of {all}");
 }
 
 #[tokio::test]
