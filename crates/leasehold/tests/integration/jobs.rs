@@ -24,8 +24,8 @@ mod schedule;
 mod schedulers;
 mod search;
 mod standby;
-mod trigger;
 mod timeline;
+mod trigger;
 mod zones;
 
 use std::collections::BTreeSet;
