@@ -86,12 +86,26 @@ def test_reminders_and_thresholds_need_a_receiver(cli, flag):
 @pytest.mark.parametrize(
     ("value", "error"),
     [("3", "expected PATTERN=N"), ("=3", "invalid lock name pattern")]
-    + [(value, "expected a count from 1") for value in ["a=", "a=0", "a=-1", "a=3m", "a=99999999999"]],
+    + [(value, "expected a count from 1") for value in ["a=", "a=0", "a=-1", "a=3m", "a=99999999999"]]
+    + [
+        (value, "--alert-after poll=3 --alert-after sync=2")
+        for value in ["poll=3,sync=2", "poll,sync=3", "poll=3 sync=2", "poll=3;sync=2", "'poll'=3", '"poll"=3']
+    ],
 )
 def test_an_invalid_threshold_is_refused(cli, value, error):
     result = cli("serve", "--listen", "127.0.0.1:0", "--notify-command", "true", "--alert-after", value)
     assert result.returncode == 64
     assert error in result.stderr
+
+
+def test_a_threshold_that_matches_no_job_is_warned_of_once(processes, serve, cli, webhook):
+    processes.environment["LEASEHOLD_NAMESPACE"] = "shop"
+    server = sender(serve, webhook, "--alert-after=pol=3", "--alert-after=shop:poll=3", "--alert-after=p*=1")
+    run(cli, "poll", "false")
+    assert webhook.next_event() == ("poll", "failed")
+    run(cli, "poll", "true")
+    assert webhook.next_event() == ("poll", "recovered")
+    assert re.findall(r"pattern (\S+) matches no job", server.stderr()) == ["pol", "shop:poll"]
 
 
 def test_a_job_with_a_threshold_fails_only_after_that_many_failures(serve, cli, webhook):

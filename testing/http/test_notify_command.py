@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from api import acquire, release
+from guide import adapt, block
 from stores import on_stores
 from support import TIMEOUT, until
 
@@ -168,6 +169,7 @@ def test_a_server_whose_command_keeps_failing_hands_its_events_to_another(serve,
     until(lambda: "cannot notify" in first.stderr())
     assert cli("jobs", "retire", "a").returncode == 0
     until(inbox.accepted.read_text, 3 * TIMEOUT)
+    assert first.stderr().count("this server steps down to let another try") == 1
     assert [each["event"] for each in inbox.wait_for(2)] == ["failed", "recovered"]
 
 
@@ -185,17 +187,22 @@ def test_a_command_that_cannot_work_as_given_is_refused(cli, flags, error):
     assert error in result.stderr and "s3cret" not in result.stderr
 
 
-def test_the_mail_recipe(processes, serve, cli, tmp_path):
-    sendmail = tmp_path / "sendmail"
+def mail_environment(directory: Path) -> dict[str, str]:
+    """Provides a sendmail that refuses the first mail, and appends the others to `mails`."""
+    sendmail = directory / "sendmail"
     sendmail.write_text(
         f"""#!/bin/sh
-        cd {tmp_path}
+        cd {directory}
         [ "$*" = "-i -t" ] || exit 64
         [ -e busy ] || {{ touch busy; exit 75; }}
         jq --raw-input --slurp . >>mails"""
     )
     sendmail.chmod(0o755)
-    processes.environment.update(PATH=f"{tmp_path}:{os.environ['PATH']}", MAILTO="ops@example.org")
+    return {"PATH": f"{directory}:{os.environ['PATH']}", "MAILTO": "ops@example.org"}
+
+
+def test_the_mail_recipe(processes, serve, cli, tmp_path):
+    processes.environment.update(mail_environment(tmp_path))
     server = sender(serve, RECIPES / "mail.sh")
     reason = "<é> & [ann@example.org]"
     release(server, acquire(server, "backup", overdue="1h"), {"succeeded": False, "error": reason})
@@ -255,3 +262,26 @@ def test_the_pagerduty_recipe_takes_the_events_of_the_store(webhook):
         text = json.dumps(common | event)
         subprocess.run([RECIPES / "pagerduty.sh"], input=text, text=True, env=environment, timeout=TIMEOUT, check=True)
         assert pagerduty_event(webhook) == expected
+
+
+@pytest.mark.parametrize("script", ["mail.sh", "pagerduty.sh"])
+def test_a_recipe_without_input_fails_and_sends_nothing(script, webhook, tmp_path):
+    environment = os.environ | mail_environment(tmp_path) | pagerduty_environment(webhook)
+    result = subprocess.run(
+        [RECIPES / script], input="", capture_output=True, text=True, env=environment, timeout=TIMEOUT, check=False
+    )
+    assert result.returncode == 1 and f"{script} got no notification on stdin" in result.stderr
+    assert webhook.requests.empty() and not (tmp_path / "busy").exists()
+
+
+def test_the_references_command_reaches_both_services(processes, serve, cli, webhook, tmp_path):
+    webhook.status = lambda _: 202
+    processes.environment.update(mail_environment(tmp_path) | pagerduty_environment(webhook))
+    sample = block("console", "pagerduty.sh", "../reference/webhooks.md")
+    server = sender(serve, shlex.split(adapt(sample, {"/etc/leasehold": str(RECIPES)}))[-1])
+    reason = "a  \\n * $HOME"
+    release(server, acquire(server, "a", overdue="1h"), {"succeeded": False, "error": reason})
+    [mail] = lines_of(tmp_path / "mails", 1)
+    assert mail.endswith(f": {reason}\n")
+    # The first mail was refused, so the retry has repeated the page.
+    assert [pagerduty_event(webhook), pagerduty_event(webhook)] == [("trigger", "leasehold//job/a")] * 2

@@ -18,7 +18,7 @@ mod webhook;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 
 use leasehold::bindings::IgnorePoison as _;
@@ -53,6 +53,7 @@ pub(crate) struct Notifier {
     receiver: Receiver,
     settings: AlertSettings,
     availability: Mutex<Availability>,
+    threshold_check: Once,
     log: Arc<dyn Log>,
 }
 
@@ -65,6 +66,8 @@ struct Failures {
     summary: String,
     /// The earliest time of the next attempt.
     retry_at: BootTime,
+    /// Whether this server has stepped down since the last success.
+    has_stepped_down: bool,
     /// When each job's notification last failed.
     jobs: BTreeMap<LockName, BootTime>,
 }
@@ -79,7 +82,7 @@ impl Notifier {
     pub(crate) fn new(client: Leasehold, receiver: Receiver, options: &Options, log: Arc<dyn Log>) -> Self {
         let settings =
             AlertSettings { repeat: options.notify_repeat, thresholds: options.alert_after.clone() };
-        Self { client, receiver, settings, availability: Mutex::default(), log }
+        Self { client, receiver, settings, availability: Mutex::default(), threshold_check: Once::new(), log }
     }
 
     pub(crate) async fn run(&self, monitor: &Monitor) -> Infallible {
@@ -132,6 +135,7 @@ impl Notifier {
         loop {
             let list = samples.borrow_and_update().list.clone();
             if let Some(list) = list {
+                self.warn_of_unmatched_thresholds(&list);
                 self.add_changes(&list, &mut outbox).await?;
             }
             let is_time = clock.now() >= failures.retry_at;
@@ -150,6 +154,11 @@ impl Notifier {
                 self.log.warn(&format!("cannot store the notifications that wait: {error}"));
             }
             if is_time && failures.delay() == MAX_DELAY {
+                // A server without others is elected again, and steps down after each further attempt.
+                if !failures.has_stepped_down {
+                    failures.has_stepped_down = true;
+                    self.log.warn("notifications keep failing, so this server steps down to let another try");
+                }
                 return Ok(());
             }
             tokio::select! {
@@ -157,6 +166,21 @@ impl Notifier {
                 () = clock.sleep_until(failures.retry_at) => {}
             }
         }
+    }
+
+    /// Checks the patterns once, against the first list that has a job.
+    fn warn_of_unmatched_thresholds(&self, list: &JobList) {
+        if list.jobs.is_empty() {
+            return;
+        }
+        self.threshold_check.call_once(|| {
+            for pattern in self.settings.thresholds.iter().filter_map(|it| it.unmatched(&list.jobs)) {
+                self.log.warn(&format!(
+                    "the --alert-after pattern {pattern} matches no job yet; \
+                     write the name as leasehold jobs shows it, without the namespace"
+                ));
+            }
+        });
     }
 
     async fn add_changes(&self, list: &JobList, outbox: &mut Outbox) -> Result<()> {
@@ -191,6 +215,7 @@ impl Notifier {
             if std::mem::take(&mut failures.in_a_row) > 0 {
                 self.log.notice(&format!("{} accepts notifications again", self.receiver.name()));
             }
+            failures.has_stepped_down = false;
             failures.jobs.remove(job);
             return true;
         };

@@ -21,6 +21,10 @@ message=$(jq --raw-output '
   "",
   (.text | decoded)
 ')
+if [ -z "$message" ]; then
+  echo "mail.sh got no notification on stdin; has another command read it?" >&2
+  exit 1
+fi
 
 # If sendmail fails, so does this script, and the server tries again.
 printf '%s\n' "$message" | sendmail -i -t

@@ -27,6 +27,10 @@ body=$(jq --compact-output '
       }}
     end
 ')
+if [ -z "$body" ]; then
+  echo "pagerduty.sh got no notification on stdin; has another command read it?" >&2
+  exit 1
+fi
 
 # The server allows 10 s, and tries again if this script fails.
 status=$(printf '%s' "$body" | curl --silent --show-error --max-time 8 --output /dev/null --write-out '%{http_code}' \

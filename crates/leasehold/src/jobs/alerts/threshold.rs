@@ -6,6 +6,7 @@ use std::str::FromStr;
 use leasehold_core::{Code, ConfigError};
 
 use crate::config::Pattern;
+use crate::jobs::list::JobStatus;
 
 /// A value of `--alert-after`, such as `poll:*=3`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +20,13 @@ impl Threshold {
     pub(super) fn of(job: &str, all: &[Self]) -> u32 {
         let last = all.iter().rfind(|threshold| threshold.pattern.matches(job));
         last.map_or(1, |threshold| threshold.failures.get())
+    }
+
+    /// Returns the pattern, if it matches none of these jobs.
+    #[must_use]
+    pub fn unmatched(&self, jobs: &[JobStatus]) -> Option<&str> {
+        let is_matched = jobs.iter().any(|job| self.pattern.matches(job.name.as_str()));
+        if is_matched { None } else { Some(self.pattern.as_str()) }
     }
 }
 
@@ -34,6 +42,14 @@ impl FromStr for Threshold {
         let (pattern, count) = text.rsplit_once('=').ok_or_else(|| invalid("expected PATTERN=N"))?;
         // A pattern that ends in a space would silently match no job.
         let pattern = Pattern::parse(pattern.trim())?;
+        // Only a raw name can have these characters, so `poll=3,sync=2` is meant as a list, and not as the job `poll=3,sync`.
+        if pattern.as_str().contains(|c: char| c.is_whitespace() || ",;'\"".contains(c)) {
+            let error =
+                ConfigError::new("expected one pattern, without commas, semicolons, spaces or quotes");
+            return Err(error.code(Code::VALUE).help(
+                "repeat the flag: --alert-after poll=3 --alert-after sync=2; ? matches such a character in a name",
+            ));
+        }
         let failures = count.trim().parse().map_err(|_| invalid("expected a count from 1 to 4294967295"))?;
         Ok(Self { pattern, failures })
     }
