@@ -1,5 +1,7 @@
 //! The comment that gives the plain line below it a name and flags: `# leasehold: NAME FLAGS`.
 
+use leasehold::LockName;
+
 use crate::context::crontab::shell_words::Script;
 use crate::context::crontab::{self, PROGRAM, Problem, problem};
 
@@ -63,6 +65,17 @@ impl<'a> Comment<'a> {
         })
     }
 
+    /// Returns the problem that it has if it follows the command of the job `name`.
+    pub(super) fn after_command(&self, name: &LockName) -> Option<Problem> {
+        if !self.has_colon {
+            return None;
+        }
+        Some(problem(
+            format!("the `# leasehold:` comment after the command of {name} has no effect"),
+            "move it to a line of its own, directly above; a `leasehold run` has its own flags",
+        ))
+    }
+
     pub(super) fn arguments(&self) -> Result<Arguments, Problem> {
         if !self.is_spelt_right {
             return Err(problem("the comment does not start with `leasehold:`", FORM));
@@ -70,7 +83,7 @@ impl<'a> Comment<'a> {
         if let Some(problem) = crontab::check_spaces(self.text) {
             return Err(problem);
         }
-        let Script { mut commands, has_substitution: _, is_unfinished } = Script::parse(self.text);
+        let Script { mut commands, is_unfinished, .. } = Script::parse(self.text);
         let command = commands.pop().unwrap_or_default();
         let has_operator =
             !commands.is_empty() || !command.operator.is_empty() || !command.redirections.is_empty();

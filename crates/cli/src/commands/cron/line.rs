@@ -30,7 +30,7 @@ pub(super) struct LineCommand {
     /// The words after `leasehold`.
     pub(super) words: Vec<Word>,
     /// The text that those words are in.
-    text: String,
+    pub(super) text: String,
     /// Where the text after `leasehold` starts, if it has syntax that needs a shell.
     shell_from: Option<usize>,
     /// The text after the first `%`.

@@ -7,8 +7,10 @@ use std::path::Path;
 
 use leasehold::Clock;
 
+use super::comment::Comment;
 use super::entry::Entry;
 use super::line;
+use crate::context::crontab::shell_words::Script;
 use crate::context::crontab::{self, Problem};
 
 pub(super) fn of(entry: &Entry) -> Vec<Problem> {
@@ -24,6 +26,7 @@ pub(super) fn of(entry: &Entry) -> Vec<Problem> {
         .into_iter()
         .chain(truncated)
         .chain(homeless)
+        .chain(check_trailing_comment(entry))
         .chain(check_period(entry))
         .chain(background::check(entry))
         .chain(programs::check(entry))
@@ -51,6 +54,13 @@ pub(super) fn of_variable(name: &str, value: &str) -> Option<Problem> {
         _ => return None,
     };
     Some(crontab::problem(format!("{name} has no effect on the scheduler"), fix))
+}
+
+/// Returns a problem for a line such as `0 2 * * * backup # leasehold: --overdue 26h`, whose comment only the shell sees.
+fn check_trailing_comment(entry: &Entry) -> Option<Problem> {
+    let text = if entry.command.is_plain { entry.script()? } else { &entry.command.text };
+    let comment = Script::parse(text).comment?;
+    Comment::find(&comment)?.after_command(&entry.job.name)
 }
 
 /// Returns a problem if the period makes most firings do nothing, even after a failure.

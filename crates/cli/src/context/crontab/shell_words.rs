@@ -40,6 +40,8 @@ pub(crate) struct Script {
     pub(crate) has_substitution: bool,
     /// Whether it ends inside quotes, or after a backslash or a redirection.
     pub(crate) is_unfinished: bool,
+    /// The comment at its end, from the `#`.
+    pub(crate) comment: Option<String>,
 }
 
 impl Script {
@@ -81,7 +83,10 @@ impl Reader<'_> {
                 self.end_command([next].into_iter().chain(doubled).collect());
             }
             ';' | '(' | ')' | '\n' => self.end_command(next.to_string()),
-            '#' if self.word.is_none() => self.rest = "".char_indices().peekable(),
+            '#' if self.word.is_none() => {
+                self.script.comment = Some(self.line[at..].to_owned());
+                self.rest = "".char_indices().peekable();
+            }
             '<' | '>' => {
                 // A descriptor number before the operator is not a word.
                 let line = self.line;

@@ -186,3 +186,21 @@ fn a_long_file_is_checked_in_little_memory() {
     let output = env.shell("ulimit -d 300000; $LH cron --check --json crontab > jobs").finish();
     assert_eq!((output.exit_code(), env.read("jobs").lines().count()), (0, 5000), "{output:?}");
 }
+
+#[test]
+fn a_comment_after_the_command_is_warned_of_and_names_nothing() {
+    let env = Fixture::sqlite();
+    for (command, name, is_warned_of) in [
+        ("date # leasehold: a --overdue 26h", "date-91d47bcd06", true),
+        ("date > log 2>&1 #leasehold: a", "date-", true),
+        ("leasehold run b -- date # leasehold: --overdue 26h", "b", true),
+        ("echo 'a # leasehold: a'", "echo-", false),
+        ("date # leasehold too", "date-", false),
+    ] {
+        let table = format!("0 2 * * * {command}\n");
+        assert!(names(&env, &table)[0].starts_with(name), "{command}");
+        env.write("crontab", &table);
+        let output = env.run(&["cron", "--check", "crontab"]);
+        assert_eq!(output.stderr.contains("comment after the command"), is_warned_of, "{output:?}");
+    }
+}
