@@ -1,7 +1,7 @@
 //! The running `leasehold run` processes of a scheduler.
 
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
@@ -11,6 +11,7 @@ use std::process::Child;
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold::LockName;
 use leasehold::jobs::schedule::Firing;
 use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -31,6 +32,7 @@ pub(super) type Turn = OwnedSemaphorePermit;
 
 struct Running {
     child: Child,
+    job: LockName,
     /// Names the job, its line and its firing.
     title: String,
     note: Option<FailureNote>,
@@ -54,6 +56,8 @@ pub(super) struct Children {
     version: Option<FileVersion>,
     turns: Arc<Semaphore>,
     running: RefCell<HashMap<Pid, Running>>,
+    /// The jobs of the current table.
+    scheduled: RefCell<BTreeSet<LockName>>,
     has_warned: Cell<bool>,
     printer: Printer,
 }
@@ -67,9 +71,15 @@ impl Children {
             program,
             turns,
             running: RefCell::default(),
+            scheduled: RefCell::default(),
             has_warned: Cell::default(),
             printer,
         })
+    }
+
+    /// Notes which jobs the table has after a load.
+    pub(super) fn set_scheduled(&self, jobs: BTreeSet<LockName>) {
+        self.scheduled.replace(jobs);
     }
 
     /// Returns whether the executable is still the scheduler's own. Another version may not take over a lease.
@@ -129,7 +139,8 @@ impl Children {
             format!("{} ({origin}): the run for {}", entry.job.name, entry.job.firings.describe(firing.at()));
         let (sender, exited) = oneshot::channel();
         let id = child.id();
-        let running = Running { child, title, note, turn: Some(turn), exit_code: sender };
+        let job = entry.job.name.clone();
+        let running = Running { child, job, title, note, turn: Some(turn), exit_code: sender };
         self.running.borrow_mut().insert(pid, running);
         Ok((id, exited))
     }
@@ -149,9 +160,13 @@ impl Children {
     pub(super) fn reap(&self) {
         let mut running = self.running.borrow_mut();
         let exited = running.extract_if(|_, run| !matches!(run.child.try_wait(), Ok(None)));
-        for (_, Running { mut child, title, note, exit_code, .. }) in exited {
+        for (_, Running { mut child, job, title, note, exit_code, .. }) in exited {
             let code = child.wait().map_or(exit::BUG, exit::from_status);
             match note.and_then(FailureNote::read) {
+                // The run's note would promise a next start, and advise a trigger.
+                Some(_) if !self.scheduled.borrow().contains(&job) => self.printer.warn(format_args!(
+                    "{title} ended with exit code {code}; it is no longer scheduled here"
+                )),
                 Some(note) => self.printer.warn(format_args!("{title} ended with exit code {code}: {note}")),
                 None if code == exit::OK => {}
                 None => self.printer.warn(format_args!("{title} ended with exit code {code}")),

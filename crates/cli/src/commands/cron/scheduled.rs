@@ -73,6 +73,7 @@ impl Scheduled {
         // At a reload, the former lines have gone on until now.
         let now = if self.has_loaded { Clock::system().wall_micros() } else { began };
         self.replace(source, self.shares(&entries, retiring), occasion, now);
+        self.children.set_scheduled(entries.iter().map(|entry| entry.job.name.clone()).collect());
         self.has_loaded = true;
         self.announce_edits(source, &entries, &commented_out);
         self.announce(source, &entries);

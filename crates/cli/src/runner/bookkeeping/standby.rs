@@ -54,7 +54,7 @@ impl Bookkeeper<'_> {
         let FollowUp::Final(why) = *self.follow_up.borrow() else { return };
         if self.spec.is_scheduled() {
             // The scheduler adds this to its warning, which has the line, the firing and the exit code.
-            let note = self.with_advice(self.spec.explain(why), why);
+            let note = self.with_advice(self.spec.explain(why, self.clock.wall_micros()), why);
             if !failure_note::send(&note) {
                 self.printer.notice("", format_args!("{}: {note}", self.plan.name));
             }
@@ -65,7 +65,8 @@ impl Bookkeeper<'_> {
 
     fn describe_undone(&self, why: GiveUp) -> String {
         let slot = sanitize(self.slot().unwrap_or_default());
-        let text = format!("{} is not done for {slot}: {}", self.plan.name, self.spec.explain(why));
+        let reason = self.spec.explain(why, self.clock.wall_micros());
+        let text = format!("{} is not done for {slot}: {reason}", self.plan.name);
         self.with_advice(text, why)
     }
 

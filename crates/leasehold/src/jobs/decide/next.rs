@@ -106,6 +106,10 @@ pub(crate) fn warns_of(why: GiveUp, observations: &Observations, settings: &JobS
         _ if settings.policy.role == (Role::Try { is_last: false }) => false,
         GiveUp::NoRetryLeft { .. } => settings.recording != Recording::List || observations.has_newer_run,
         GiveUp::Broken => false,
+        // The scheduler has logged its own failure, whose retry does not fit before the next firing.
+        GiveUp::OutOfTime | GiveUp::Superseded if settings.has_scheduler() && observations.has_failed => {
+            false
+        }
         GiveUp::NoTakeoverLeft { .. }
         | GiveUp::BlockerBroken
         | GiveUp::Superseded

@@ -254,7 +254,7 @@ impl Running {
 
     fn warn_if_final(&self) {
         if let FollowUp::Final(why) = self.started.follow_up() {
-            let why = self.started.spec().explain(why);
+            let why = self.started.spec().explain(why, self.client.clock().wall_micros());
             tracing::warn!(target: "leasehold::job", "{} is not done: {why}", self.name());
         }
     }

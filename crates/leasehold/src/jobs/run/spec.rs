@@ -20,7 +20,7 @@ use crate::jobs::facts::target::Target;
 use crate::jobs::facts::triggers::{self, Trigger};
 use crate::jobs::outcome::{Committed, GiveUp, Remedy};
 use crate::jobs::policy::Role;
-use crate::jobs::settings::{JobSettings, Recording};
+use crate::jobs::settings::{JobSettings, Recording, StatedLine};
 use crate::lease::outer::OuterLease;
 use crate::markers::{FixedSlot, PeriodSlot, SlotMarker, Stamp};
 
@@ -31,8 +31,11 @@ pub(crate) struct Assignment {
     pub(crate) slot: Option<FixedSlot>,
     /// The other periods that it has under the same name.
     pub(crate) siblings: Vec<String>,
+    pub(crate) line: Option<Box<StatedLine>>,
     /// When it next starts the job if this slot has no attempt left.
     pub(crate) next_start: Option<String>,
+    /// The same in wall-clock microseconds. An older scheduler does not say.
+    pub(crate) next_start_at: Option<u64>,
     /// When its next firing is, in wall-clock microseconds.
     pub(crate) next_at: Option<u64>,
     /// Set if `leasehold trigger` has asked for it.
@@ -72,6 +75,7 @@ pub struct RunSpec {
     pub(super) callers_host: Option<String>,
     pub(super) enclosed: Option<Box<Enclosed>>,
     next_start: Option<String>,
+    next_start_at: Option<u64>,
     /// When its scheduler's next firing is, in wall-clock microseconds.
     pub(super) next_firing_at: Option<u64>,
     pub(super) on_retry: Arc<RetryListener>,
@@ -111,6 +115,7 @@ impl RunSpec {
             callers_host: None,
             enclosed: None,
             next_start: None,
+            next_start_at: None,
             next_firing_at: None,
             on_retry: Arc::new(|error| tracing::debug!(target: "leasehold::job", %error, "retrying")),
             row_lookup: None,
@@ -142,10 +147,13 @@ impl RunSpec {
 
     /// Makes this a run of a scheduler, or its standby.
     pub(crate) fn assigned(mut self, assignment: Assignment) -> Self {
-        let Assignment { role, slot, siblings, next_start, next_at, trigger } = assignment;
+        let Assignment { role, slot, siblings, line, next_start, next_start_at, next_at, trigger } =
+            assignment;
         self.settings.policy.role = role;
         self.settings.siblings = siblings;
+        self.settings.line = line;
         self.next_start = next_start;
+        self.next_start_at = next_start_at;
         self.next_firing_at = next_at;
         if let Some(fixed) = slot {
             self.target.slot = self.target.slot.map(|own| own.fixed_as(fixed));
@@ -308,10 +316,13 @@ impl RunSpec {
             && self.names().count() == 1
     }
 
-    /// Says why its work is not done, and when its scheduler next starts it.
-    pub fn explain(&self, why: GiveUp) -> String {
-        let next_start = self.next_start.as_ref().filter(|_| why.needs_forget());
-        next_start.map_or_else(|| why.to_string(), |time| format!("{why}; its next start is at {time}"))
+    /// Says why its work is not done, and when its scheduler next starts it, unless the run has outlasted that time.
+    pub fn explain(&self, why: GiveUp, now_micros: u64) -> String {
+        let has_passed = self.next_start_at.is_some_and(|at| at <= now_micros);
+        match &self.next_start {
+            Some(time) if why.needs_forget() && !has_passed => format!("{why}; its next start is at {time}"),
+            _ => why.to_string(),
+        }
     }
 
     /// Returns a warning if a skip because of this marker was probably not intended, and what prevents it.

@@ -11,7 +11,7 @@ use crate::history::millis;
 use crate::jobs::facts::triggers::Trigger;
 use crate::jobs::policy::Role;
 use crate::jobs::run::spec::{Assignment, RunSpec};
-use crate::jobs::settings::{JobOptions, JobSettings, OnceSettings};
+use crate::jobs::settings::{JobOptions, JobSettings, OnceSettings, StatedLine};
 use crate::lease::Lease;
 use crate::markers::{FixedSlot, OnceSpec};
 use crate::primitives::mutex::Lock;
@@ -33,7 +33,11 @@ pub struct Firing {
     #[serde(default)]
     siblings: Vec<String>,
     #[serde(default)]
+    line: Option<Box<StatedLine>>,
+    #[serde(default)]
     next_start: Option<String>,
+    #[serde(default)]
+    next_start_at: Option<u64>,
     #[serde(default)]
     next_at: Option<u64>,
     /// Set if `leasehold trigger` has asked for it.
@@ -52,7 +56,8 @@ impl Firing {
         standby: Duration,
         assignment: Assignment,
     ) -> Self {
-        let Assignment { role: _, slot, siblings, next_start, next_at, trigger } = assignment;
+        let Assignment { role: _, slot, siblings, line, next_start, next_start_at, next_at, trigger } =
+            assignment;
         Self {
             at_micros,
             once: once.spec.text(),
@@ -62,7 +67,9 @@ impl Firing {
             is_last: standby.is_zero(),
             slot,
             siblings,
+            line,
             next_start,
+            next_start_at,
             next_at,
             trigger: trigger.map(Box::new),
             placeholder: None,
@@ -130,9 +137,10 @@ impl Firing {
     /// Makes a run that was restored the run of this firing again.
     #[must_use]
     pub fn assign(&self, spec: RunSpec) -> RunSpec {
-        let Self { is_last, slot, siblings, next_start, next_at, trigger, .. } = self.clone();
+        let Self { is_last, slot, siblings, line, next_start, next_start_at, next_at, trigger, .. } =
+            self.clone();
         let trigger = trigger.map(|trigger| *trigger);
         let role = if self.has_standby() { Role::Try { is_last } } else { Role::OnlyTry };
-        spec.assigned(Assignment { role, slot, siblings, next_start, next_at, trigger })
+        spec.assigned(Assignment { role, slot, siblings, line, next_start, next_start_at, next_at, trigger })
     }
 }

@@ -258,7 +258,7 @@ impl FiringLoop {
         if matches!(warning, Warning::Outage(_) | Warning::MayHaveMissed { .. }) {
             self.sleep(Duration::ZERO).await?;
         }
-        let Shared { line, reporter, .. } = &self.shared;
+        let Shared { client, line, reporter, .. } = &self.shared;
         let job = &line.job;
         let time = |at| job.firings.describe(at);
         match warning {
@@ -284,7 +284,7 @@ impl FiringLoop {
             )),
             Warning::GaveUp(why) => {
                 if let Some(watcher) = &self.watcher {
-                    watcher.warn_of(why, reporter);
+                    watcher.warn_of(client, why, reporter);
                 }
             }
         }

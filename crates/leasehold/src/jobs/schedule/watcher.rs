@@ -73,10 +73,11 @@ impl Watcher {
     }
 
     /// Warns that the standby has given up, unless something else reports that.
-    pub(super) fn warn_of(&self, why: GiveUp, reporter: &Reporter) {
+    pub(super) fn warn_of(&self, client: &Leasehold, why: GiveUp, reporter: &Reporter) {
         if self.standby.warns_of(why) {
             let slot = self.standby.spec.slot().map_or("", |slot| slot.key());
-            reporter.warn(format_args!("is not done for {slot}: {}", self.standby.spec.explain(why)));
+            let why = self.standby.spec.explain(why, client.clock().wall_micros());
+            reporter.warn(format_args!("is not done for {slot}: {why}"));
         }
     }
 
@@ -102,7 +103,9 @@ fn assignment(client: &Leasehold, line: &Line, terms: &Terms) -> Assignment {
         role: Role::Scheduler,
         slot: Some(line.slot(at, &siblings)),
         siblings: siblings.iter().map(|(period, _)| period.to_string()).collect(),
+        line: Some(Box::new(line.job.stated())),
         next_start: next_start.map(|time| line.job.firings.describe(time)),
+        next_start_at: next_start,
         next_at: Some(terms.window.end),
         trigger: terms.trigger.clone(),
     }

@@ -76,3 +76,45 @@ fn a_failure_is_logged_once_and_a_new_job_gives_no_warning() {
     assert_eq!(lines_with(&env, "was not scheduled"), [""; 0]);
     assert!(!env.read("out").contains("failed"), "{}", env.read("out"));
 }
+
+#[test]
+fn a_failure_of_a_line_that_was_commented_out_promises_no_further_start() {
+    let env = Fixture::any_store();
+    let schedule = daily_at(now() - SignedDuration::from_secs(5));
+    let line = format!(
+        "{schedule} leasehold run report -c 'touch started; until [ -e end ]; do sleep 0.1; done; false'"
+    );
+    env.write("crontab", &format!("{line}\n0 2 29 2 * date\n"));
+    let scheduler = Scheduler::start(&env, &[]);
+    wait::until("the command has started", || env.path("started").exists());
+    // The schedule begins with a line for its zone.
+    env.write("crontab", &format!("{}\n0 2 29 2 * date\n", line.replace('\n', "\n#")));
+    scheduler.reload(&env);
+    env.write("end", "");
+    wait::until("the run has failed", || env.read("log").contains("exit code 1"));
+    scheduler.stop();
+    let log = env.read("log");
+    assert!(log.contains("ended with exit code 1; it is no longer scheduled here\n"), "{log}");
+    assert!(!log.contains("next start") && !log.contains("leasehold trigger"), "{log}");
+}
+
+#[test]
+fn a_failure_that_outlasts_the_next_firing_names_no_start_in_the_past() {
+    let env = Fixture::any_store();
+    env.write("crontab", "@every 1s leasehold run report -c 'sleep 1; false'\n");
+    let scheduler = Scheduler::start(&env, &[]);
+    wait::until("a run has failed", || env.read("log").contains("no retry is left"));
+    let log = env.read("log");
+    scheduler.stop();
+    assert!(!log.contains("next start"), "{log}");
+}
+
+#[test]
+fn a_failure_whose_retry_does_not_fit_before_the_next_firing_is_logged_once() {
+    let env = Fixture::any_store();
+    env.write("crontab", "@every 2s leasehold run report --retries 1 --retry-delay 1m -- false\n");
+    let scheduler = Scheduler::start(&env, &[]);
+    wait::until("two firings have failed", || lines_with(&env, "ended with exit code 1").len() >= 2);
+    scheduler.stop();
+    assert_eq!(lines_with(&env, "its next attempt is not due"), [""; 0]);
+}
