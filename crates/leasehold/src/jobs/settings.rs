@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use leasehold_core::{Code, ConfigError, Error, LockMode, MAX_DURATION};
+use serde::{Deserialize, Serialize};
 
 use super::policy::{ConfigKeys, Policy, Role, Rules};
 use crate::client::Leasehold;
@@ -172,6 +173,22 @@ impl Recovery {
     }
 }
 
+/// What a scheduler states about its line, or its program's schedule. Each of its runs carries that to the list of jobs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct StatedLine {
+    /// Its schedule and its zone, unless they are those of the period.
+    pub(crate) firings: Option<(String, String)>,
+    /// Whether no other line of its table starts the period.
+    pub(crate) has_exact_firings: bool,
+    /// The `--name` of its crontab.
+    pub(crate) crontab: Option<String>,
+    /// Its file and its number.
+    pub(crate) origin: Option<String>,
+    /// Whether the line itself sets the overdue limit. A rule may differ between the hosts of one crontab.
+    pub(crate) sets_limit: bool,
+}
+
 /// The effective settings of a job.
 #[derive(Debug, Clone)]
 pub struct JobSettings {
@@ -202,6 +219,10 @@ pub struct JobSettings {
     pub(crate) records_slots: bool,
     /// The other periods that its scheduler has under the same name.
     pub(crate) siblings: Vec<String>,
+    /// The overdue limit that the caller gave, as opposed to a rule.
+    pub(crate) given_overdue: Option<Duration>,
+    /// `None` unless a scheduler of this version has started it, or is standing by for it.
+    pub(crate) line: Option<Box<StatedLine>>,
 }
 
 impl JobSettings {
@@ -319,6 +340,8 @@ impl JobSettings {
             overlaps: false,
             records_slots: has_key == Some(false),
             siblings: Vec::new(),
+            given_overdue: options.overdue,
+            line: None,
         })
     }
 

@@ -8,6 +8,7 @@ mod firings;
 mod hangs;
 mod idempotent;
 mod lifecycle;
+mod lines;
 mod list;
 mod lost;
 mod mixed_fleet;

@@ -8,7 +8,7 @@ use crate::config::OnceAfter;
 use crate::config::period::{Period, Zone, timestamp};
 use crate::history::{is_dated, millis};
 use crate::jobs::outcome::Warning;
-use crate::jobs::settings::{JobSettings, OnceSettings};
+use crate::jobs::settings::{JobSettings, OnceSettings, StatedLine};
 use crate::markers::{OnceSpec, PeriodSlot, Relation};
 
 /// The wall-clock time at which two periods are compared. Any would do, and this one is in 2026.
@@ -23,8 +23,11 @@ pub(crate) struct Definition {
     pub(crate) period: Option<String>,
     pub(crate) tz: Option<String>,
     pub(crate) tolerance_ms: u64,
-    /// Zero if a change of the period has dropped the limit, which recent history records may still have.
+    /// Zero if the limit was dropped, which recent history records may still have.
     pub(crate) overdue_ms: Option<u64>,
+    /// Set if only one crontab's line states that limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) line_limit: Option<LineLimit>,
     pub(crate) ignores_pauses: bool,
     /// Whether a reader of the list inferred it, from the configuration or from older versions' records.
     pub(crate) is_inferred: bool,
@@ -57,6 +60,16 @@ pub(crate) struct Definition {
     /// When a scheduler changed the period, by its wall clock, if no work was due then. No earlier firing is expected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) edited_at_ms: Option<u64>,
+}
+
+/// The author of an overdue limit, which may take it back.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct LineLimit {
+    /// The `--name` of the crontab.
+    crontab: String,
+    /// The limit that anything else has stated, or zero.
+    replaced_ms: u64,
 }
 
 /// What a run is to the job that the list has under its name.
@@ -145,7 +158,10 @@ impl Definition {
             self.tolerance_ms = old.tolerance_ms;
         }
         let keeps_period = self.keeps_period_of(old);
-        self.overdue_ms = self.overdue_ms.or(if keeps_period { old.overdue_ms } else { Some(0) });
+        if self.overdue_ms.is_none() {
+            (self.overdue_ms, self.line_limit) =
+                if keeps_period { (old.overdue_ms, old.line_limit.clone()) } else { (Some(0), None) };
+        }
         self.is_scheduled |= old.is_scheduled && keeps_period;
         if keeps_period {
             self.firings.clone_from(&old.firings);
@@ -158,13 +174,55 @@ impl Definition {
         self
     }
 
+    /// Returns what the list should have after a run or a scheduler with these settings, if that differs from `old`.
+    ///
+    /// A scheduler states its whole line, so that the list never mixes two. Another place or other firings alone are no
+    /// change, because two crontabs that share the job would take turns at stating them.
+    pub(crate) fn after(old: Option<&Self>, settings: &JobSettings) -> Option<Self> {
+        let mut new = old.into_iter().fold(Self::of(settings), Self::over);
+        let Some(line) = &settings.line else {
+            return if old.is_some_and(|old| new.repeats(old)) { None } else { Some(new) };
+        };
+        new.restate_limit(settings, line, old);
+        if old.is_some_and(|old| new.repeats(old) && old.has_exact_firings.is_some()) {
+            return None;
+        }
+        Some(new.with_line(line))
+    }
+
+    pub(crate) fn with_line(self, line: &StatedLine) -> Self {
+        let StatedLine { firings, has_exact_firings, crontab, origin, sets_limit: _ } = line.clone();
+        Self { firings, has_exact_firings: Some(has_exact_firings), crontab, origin, ..self }
+    }
+
+    /// Notes a line as the author of its limit, or takes back a limit that the line no longer sets. If the system's cron has
+    /// stated 26h and a canary 5s, the list returns to 26h.
+    ///
+    /// Only a crontab's name tells an edited line from another one, and only if no second line starts the period.
+    fn restate_limit(&mut self, settings: &JobSettings, line: &StatedLine, old: Option<&Self>) {
+        let (Some(crontab), true) = (&line.crontab, line.has_exact_firings) else { return };
+        let old = old.filter(|old| self.keeps_period_of(old));
+        let own = old.and_then(|old| old.line_limit.as_ref()).filter(|limit| limit.crontab == *crontab);
+        let replaced_ms = own.map(|own| own.replaced_ms).or(old.and_then(|old| old.overdue_ms)).unwrap_or(0);
+        match settings.overdue.map(millis) {
+            Some(limit) if line.sets_limit && limit != replaced_ms => {
+                self.line_limit = Some(LineLimit { crontab: crontab.clone(), replaced_ms });
+            }
+            None if own.is_some() => {
+                self.overdue_ms = Some(replaced_ms);
+                self.line_limit = None;
+            }
+            Some(_) | None => {}
+        }
+    }
+
     /// Returns the warning for a definition that has just changed the zone of a cron expression.
     pub(crate) fn zone_warning(self) -> Option<Warning> {
         Some(Warning::TwoZones { own: self.tz?, other: self.other_tz? })
     }
 
     /// Returns whether storing this would tell the list nothing new.
-    pub(crate) fn repeats(&self, old: &Self) -> bool {
+    fn repeats(&self, old: &Self) -> bool {
         *self == Self { other_tz: None, ..old.clone() }
     }
 

@@ -175,6 +175,8 @@ impl SavedAttempt {
             overlaps: _,
             records_slots: _,
             siblings: _,
+            given_overdue: _,
+            line: _,
         } = &spec.settings;
         let once = once.as_ref();
         let unless_zero = |time: Duration| Some(millis(time)).filter(|ms| *ms > 0);

@@ -74,6 +74,7 @@ fn listed_settings(client: &Leasehold, line: &Line) -> JobSettings {
     let mut settings = line.job.settings.clone();
     settings.policy.role = Role::Scheduler;
     settings.siblings = siblings(client, line).iter().map(|(period, _)| period.to_string()).collect();
+    settings.line = Some(Box::new(line.job.stated()));
     settings
 }
 
@@ -97,29 +98,23 @@ async fn add_to_list(
         // An operator has retired it, and may be about to stop this scheduler.
         return Ok(());
     }
-    let has_exact_firings = !shares_period(job);
-    let firings = if has_exact_firings { own_firings(job) } else { None };
-    let crontab = job.line.as_ref().and_then(|line| line.crontab.clone());
-    let origin = job.line.as_ref().map(|line| line.origin.clone());
+    let line = job.stated();
     // Retiring ends with a removal from the index, which may have come after this scheduler had listed the job again.
     let may_lack_index = reason == Reason::Ended && known.retired.is_some();
     let is_outdated = |listed: &Definition| {
         // Two crontabs may share the job, or keep their file in different places. They must not take turns at stating that.
         let has_moved = reason == Reason::Load
-            && (listed.origin != origin
-                || listed.crontab != crontab
-                || listed.has_exact_firings != Some(has_exact_firings));
+            && (listed.origin != line.origin
+                || listed.crontab != line.crontab
+                || listed.has_exact_firings != Some(line.has_exact_firings));
         // The crontab that the entry names may just have dropped the job.
-        let is_inherited = reason == Reason::Ended && listed.crontab != crontab;
-        let is_incomplete = listed.has_exact_firings.is_none() || may_lack_index;
-        (listed.firings != firings || has_moved || is_inherited || is_incomplete)
+        let is_inherited = reason == Reason::Ended && listed.crontab != line.crontab;
+        (listed.firings != line.firings || has_moved || is_inherited || may_lack_index)
             && known.counts(settings) == Counts::Fully
     };
     let listed = known.definition.clone().filter(is_outdated);
-    let listed = listed.map(|listed| Definition { other_tz: None, ..listed });
-    let Some(definition) = known.new_definition(settings).or(listed) else { return Ok(()) };
-    let mut definition =
-        Definition { firings, has_exact_firings: Some(has_exact_firings), crontab, origin, ..definition };
+    let listed = listed.map(|listed| Definition { other_tz: None, ..listed }.with_line(&line));
+    let Some(mut definition) = known.new_definition(settings).or(listed) else { return Ok(()) };
     let now = client.clock().wall_micros();
     if reason != Reason::Refresh && edits::counts_from_now(&known, &definition, now) {
         definition.edited_at_ms = Some(now / 1000);
@@ -132,21 +127,6 @@ async fn add_to_list(
         reporter.warn(warning);
     }
     Ok(())
-}
-
-/// Returns whether other lines start the job's period too.
-fn shares_period(job: &ScheduledJob) -> bool {
-    let Some(once) = &job.settings.once else { return false };
-    job.siblings.iter().filter(|(period, _)| period == once.spec.period()).count() > 1
-}
-
-/// Returns the job's schedule and its zone, unless they are its period's.
-fn own_firings(job: &ScheduledJob) -> Option<(String, String)> {
-    let once = job.settings.once.as_ref().filter(|once| !once.spec.is_constant())?;
-    let schedule = job.firings.as_period().period();
-    let zone = job.firings.zone();
-    let is_period = schedule == once.spec.period() && *zone == once.zone;
-    if is_period { None } else { Some((schedule.to_string(), zone.to_string())) }
 }
 
 /// The scheduler runs its jobs anyway, because the store's clock may be the wrong one.

@@ -12,7 +12,7 @@ use crate::config::period::{Period, Zone, timestamp};
 use crate::history::{digest, micros};
 use crate::jobs::facts::crontabs::StoredLine;
 use crate::jobs::facts::key::Fingerprint;
-use crate::jobs::settings::{JobSettings, OnceSettings};
+use crate::jobs::settings::{JobSettings, OnceSettings, StatedLine};
 use crate::markers::{FixedSlot, Task};
 
 /// A job and its schedule.
@@ -76,6 +76,32 @@ impl ScheduledJob {
             schedule: self.firings.to_string(),
             is_generated: self.has_generated_name(),
         }
+    }
+
+    pub(crate) fn stated(&self) -> StatedLine {
+        let has_exact_firings = !self.shares_period();
+        StatedLine {
+            firings: if has_exact_firings { self.own_firings() } else { None },
+            has_exact_firings,
+            crontab: self.line.as_ref().and_then(|line| line.crontab.clone()),
+            origin: self.line.as_ref().map(|line| line.origin.clone()),
+            sets_limit: self.settings.given_overdue.is_some(),
+        }
+    }
+
+    /// Returns whether other lines start its period too.
+    fn shares_period(&self) -> bool {
+        let Some(once) = &self.settings.once else { return false };
+        self.siblings.iter().filter(|(period, _)| period == once.spec.period()).count() > 1
+    }
+
+    /// Returns its schedule and its zone, unless they are its period's.
+    fn own_firings(&self) -> Option<(String, String)> {
+        let once = self.settings.once.as_ref().filter(|once| !once.spec.is_constant())?;
+        let schedule = self.firings.as_period().period();
+        let zone = self.firings.zone();
+        let is_period = schedule == once.spec.period() && *zone == once.zone;
+        if is_period { None } else { Some((schedule.to_string(), zone.to_string())) }
     }
 
     /// Returns whether another scheduler may stand by to take over a firing.

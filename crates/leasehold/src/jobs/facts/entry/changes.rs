@@ -37,9 +37,15 @@ impl Entry {
 
     /// Returns the definition that adds the job to the list or changes it, unless the list has that.
     pub(crate) fn new_definition(&self, settings: &JobSettings) -> Option<Definition> {
-        let new = self.definition.iter().fold(Definition::of(settings), Definition::over);
-        let is_news = self.definition.as_ref().is_none_or(|old| !new.repeats(old));
-        Some(new).filter(|_| is_news && self.counts(settings) == Counts::Fully)
+        if self.counts(settings) != Counts::Fully {
+            return None;
+        }
+        let mut new = Definition::after(self.definition.as_ref(), settings)?;
+        if self.definition.is_none() && self.retired.is_some() {
+            // Otherwise readers would take the limit from the records before the retirement.
+            new.overdue_ms.get_or_insert(0);
+        }
+        Some(new)
     }
 
     /// Returns that definition as a fact, for a run that has `started` this long ago.
@@ -79,6 +85,7 @@ impl Entry {
     pub(crate) fn on_start(&self, settings: &JobSettings, start: Start<'_>) -> Vec<Dated> {
         let Start { host, run, key, superseded, now } = start;
         let mut facts = Vec::from_iter(self.definition_change(settings, Duration::ZERO));
+        let origin = if facts.is_empty() { self.origin_of_start(settings) } else { None };
         facts.extend(self.failure_to_keep(settings));
         let mut limits = None;
         if settings.has_scheduler() {
@@ -89,9 +96,19 @@ impl Entry {
             };
             facts.extend(previous.and_then(|run| self.give_up(run, now)));
         }
-        let started = Fact::Started { host: host.to_owned(), run, limits, key };
+        let started = Fact::Started { host: host.to_owned(), run, limits, origin, key };
         facts.push(started.dated(Duration::ZERO).written_at(now));
         facts
+    }
+
+    /// Returns the origin for a start to state, unless the stored definition has it. A line of the listed crontab states its
+    /// own. Any other run passes on that of the start that it replaces.
+    fn origin_of_start(&self, settings: &JobSettings) -> Option<String> {
+        let listed = self.definition.as_ref()?;
+        let line = settings.line.as_ref();
+        let line = line.filter(|line| line.crontab == listed.crontab && line.firings == listed.firings);
+        let origin = line.and_then(|line| line.origin.clone()).or_else(|| listed.origin.clone());
+        if origin != listed.origin || self.has_origin_of_start { origin } else { None }
     }
 
     /// Returns the last run of the previous firing, if a start takes away its retry or its takeover. Unlike a result in the

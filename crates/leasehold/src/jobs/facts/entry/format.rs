@@ -60,6 +60,9 @@ pub(crate) enum Fact {
         /// Set if a scheduler has started the run.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         limits: Option<RunLimits>,
+        /// It corrects the origin of an older definition. That costs no request if hosts keep one file in different places.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        origin: Option<String>,
         /// The key of its marker, which the run chooses so that it can withdraw it.
         #[serde(skip)]
         key: String,

@@ -23,6 +23,8 @@ pub(crate) const RESULT_DELAY: Duration = Duration::from_secs(5);
 pub(crate) struct Entry {
     /// `None` unless the job is in the list.
     pub(crate) definition: Option<Definition>,
+    /// Whether its origin is that of the last start.
+    pub(super) has_origin_of_start: bool,
     /// When the definition last changed.
     pub(crate) defined: Duration,
     /// When its firings last changed.
@@ -116,13 +118,18 @@ impl Entry {
             Fact::Known(definition) => {
                 let earlier = Duration::from_millis(in_force_ms.unwrap_or(0));
                 self.definition = Some(definition);
+                self.has_origin_of_start = false;
                 self.defined = age;
                 self.in_force = age.saturating_add(earlier);
                 self.in_force_at = written_at.map(|time| time.saturating_sub(micros(earlier)));
                 self.first_seen = self.first_seen.max(Some(ago));
             }
             Fact::Withdrawn => {}
-            Fact::Started { host, run, limits, key: _ } => {
+            Fact::Started { host, run, limits, origin, key: _ } => {
+                if let (Some(definition), Some(origin)) = (&mut self.definition, origin) {
+                    definition.origin = Some(origin);
+                    self.has_origin_of_start = true;
+                }
                 self.started = Some((ago, host));
                 self.last_run = run;
                 self.started_at = written_at;
