@@ -4,7 +4,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.leasehold</groupId>
   <artifactId>leasehold</artifactId>
-  <version>0.1.5</version>
+  <version>0.1.6</version>
   <name>Leasehold</name>
   <description>Distributed locks with leases and fencing tokens</description>
 
