@@ -15,6 +15,9 @@ const ACQUIRE: &str = "$LH acquire demo --ttl 10m --while-pid $$ > token || exit
 /// Works until the file `stop` exists or the test has ended.
 const STEP: &str =
     "echo > up; while [ -e step ] && [ ! -e stop ]; do sleep 0.05; done; echo stopped >> order";
+/// Stops the script once that waits for this step. Bash can overlook a signal that arrives just as it begins to wait.
+const STOP_SCRIPT: &str =
+    "until read -r _ _ state _ < /proc/$PPID/stat && [ $state = S ]; do :; done; kill -s TERM $PPID";
 /// Runs until the test has ended.
 const SERVER: &str = "echo > serving; while [ -e server ]; do sleep 0.1; done";
 /// More than the renewer needs to release a lease, and a waiter to start.
@@ -151,11 +154,8 @@ fn a_cleanup_trap_does_not_hide_the_step() {
     let mut scenes = start_steps("bash", &Vec::from_iter(lines.iter().map(String::as_str)));
     scenes.iter().for_each(|scene| scene.script.signal("TERM"));
     // These steps send the signal themselves, before the renewer has seen them.
-    for line in [
-        "sh -c 'kill -s TERM $PPID; . ./step'",
-        "true | sh -c 'kill -s TERM $PPID; . ./step'",
-        "exec > >(cat); sh server & sh -c 'kill -s TERM $PPID; . ./step'",
-    ] {
+    for before in ["", "true |", "exec > >(cat); sh server &"] {
+        let line = format!("{before} sh -c '{STOP_SCRIPT}; . ./step'");
         scenes.push(Scene::start("bash", &format!("{ACQUIRE}; {trap}; {line}; :")));
     }
     assert_steps_keep_the_lock(&mut scenes);
