@@ -39,10 +39,14 @@ fn spawned(env: &Fixture) -> Vec<u64> {
 
 /// Waits until the history has the run, and asserts that it is the only one, and the first attempt.
 fn assert_runs_once(env: &Fixture) {
-    let history = || env.run(&["history", "report", "--json"]).stdout;
-    wait::until("the run is recorded", || history().contains("\"ok\""));
+    let mut history = String::new();
+    // A late process may hold the lock for a moment before it finds the firing done. The history shows any holder as running.
+    wait::until("the run is recorded, and nobody holds the lock", || {
+        history = env.run(&["history", "report", "--json"]).stdout;
+        history.contains("\"ok\"") && !history.contains("\"running\"")
+    });
     assert_eq!(env.read("starts"), "1\n");
-    assert_eq!(history().lines().count(), 1, "{}", history());
+    assert_eq!(history.lines().count(), 1, "{history}");
 }
 
 #[test]
