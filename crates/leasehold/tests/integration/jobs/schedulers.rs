@@ -1,6 +1,5 @@
 //! The live schedulers of a crontab, from heartbeats as a41cfafe stores them.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -11,6 +10,7 @@ use leasehold::{Leasehold, LockName, Marker, MarkerKind, MemoryStore, Record, Re
 use leasehold_core::{Op, StoreError, StoreErrorKind};
 
 use super::{World, name, succeed};
+use crate::support::display_inner;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Where the crontab `shop` has its heartbeats.
@@ -23,11 +23,7 @@ struct Restricted {
     reads: AtomicUsize,
 }
 
-impl fmt::Display for Restricted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.store.fmt(f)
-    }
-}
+display_inner!(Restricted);
 
 impl wrapper::Wrapper for Restricted {
     fn inner(&self) -> &dyn Store {
