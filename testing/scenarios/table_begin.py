@@ -136,11 +136,7 @@ def an_outage_just_after_the_grant_starts_no_work(scene: Scene) -> object:
     return scene.begin(call).outcome()
 
 
-@row(
-    (["failed"], ["stopped"]),
-    Differs(CLI, (["failed"], [None]), "A command has a signal instead."),
-    only=(*CLI, "python", *JAVA, *NODE),
-)
+@row((["failed"], ["stopped"]), only=(*CLI, "python", *JAVA, *NODE))
 def a_run_that_is_stopped_at_shutdown_is_recorded(scene: Scene) -> object:
     """Rust's driver sets no grace, so its schedule would wait for the work."""
     scheduler = scene.schedule(daily_at(soon()))
