@@ -7,10 +7,9 @@ use serde::Serialize;
 
 use super::availability::StoreState;
 use crate::history::micros;
+use crate::jobs::facts::entry::AGE_TOLERANCE;
 use crate::jobs::list::{JobStatus, RetireReason};
 
-/// Two readings of one failure's time may differ by this much, because some stores report ages in whole seconds.
-const TIME_TOLERANCE: Duration = Duration::from_secs(2);
 /// A failure that is older than this is not reported if the job has recovered.
 const MAX_FAILURE_AGE: Duration = Duration::from_secs(24 * 3600);
 
@@ -162,7 +161,7 @@ impl Comparison<'_> {
         if is_held_back || is_excused || job.at.saturating_sub(firing.at) >= micros(MAX_FAILURE_AGE) {
             return false;
         }
-        let tolerance = micros(TIME_TOLERANCE);
+        let tolerance = micros(AGE_TOLERANCE);
         let is_other_run =
             !had_retry_left(job) && old.failure_ms != job.last_failure.as_ref().map(|run| run.ms);
         firing.at > old.at + tolerance || (firing.at + tolerance > old.at && is_other_run)
@@ -196,7 +195,7 @@ impl Comparison<'_> {
 
     fn has_success_since(&self, time: u64) -> bool {
         let Some(success) = &self.job.last_success else { return false };
-        self.job.at.saturating_sub(micros(success.ago)) + micros(TIME_TOLERANCE) > time
+        self.job.at.saturating_sub(micros(success.ago)) + micros(AGE_TOLERANCE) > time
     }
 }
 

@@ -6,10 +6,8 @@
 use std::time::Duration;
 
 use crate::history::{History, micros};
-use crate::jobs::facts::entry::Entry;
+use crate::jobs::facts::entry::{AGE_TOLERANCE, Entry};
 
-/// Some stores report ages in whole seconds, so a smaller lag may be none.
-const MIN_LAG: Duration = Duration::from_secs(2);
 /// A host whose clock differs by more is broken, and its runs are judged by the reader's clock.
 const MAX_SKEW: Duration = Duration::from_secs(62);
 
@@ -49,7 +47,8 @@ impl Skew {
         let behind = by_reader.saturating_sub(by_host);
         Self {
             ahead: by_host.saturating_sub(by_reader),
-            behind: if behind < micros(MIN_LAG) { 0 } else { behind },
+            // Some stores report ages in whole seconds, so a smaller lag may be none.
+            behind: if behind < micros(AGE_TOLERANCE) { 0 } else { behind },
         }
     }
 
