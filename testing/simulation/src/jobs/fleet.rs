@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use leasehold::{Leasehold, Owner};
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Clock, MemoryStore};
 use tokio::task::{LocalSet, spawn_local};
@@ -48,6 +49,13 @@ impl World {
     /// Returns a clock whose wall time is ahead by `skew`.
     pub(super) fn clock(&self, skew: i64) -> Clock {
         clock(self.began, self.now() + skew)
+    }
+
+    /// Creates the client of a process on `host`, whose clock is ahead by `skew`.
+    pub(super) fn client(&self, link: &Arc<Link>, host: &str, pid: u32, tag: String, skew: i64) -> Leasehold {
+        let owner =
+            Owner { host: host.to_owned(), user: "user".to_owned(), pid, program: "job".to_owned(), tag };
+        Leasehold::builder().on_local_set().owner(owner).clock(self.clock(skew)).store(link.store())
     }
 }
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use leasehold::{Lease, Leasehold, LostReason, Owner};
+use leasehold::{Lease, Leasehold, LostReason};
 use tokio::time::sleep;
 
 use super::crontab::Line;
@@ -33,14 +33,7 @@ impl Stage {
 
     /// Creates a client on a host with this name, whose clock is ahead by `skew`.
     pub(super) fn client(&self, link: &Arc<Link>, host: &str, pid: u32, skew: i64) -> Leasehold {
-        let owner = Owner {
-            host: host.to_owned(),
-            user: "user".to_owned(),
-            pid,
-            program: "job".to_owned(),
-            tag: host.to_owned(),
-        };
-        Leasehold::builder().on_local_set().owner(owner).clock(self.world.clock(skew)).store(link.store())
+        self.world.client(link, host, pid, host.to_owned(), skew)
     }
 }
 

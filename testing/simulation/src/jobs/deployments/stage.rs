@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use leasehold::{Leasehold, Owner};
+use leasehold::Leasehold;
 use tokio::time::sleep;
 
 use super::crontab::Line;
@@ -32,14 +32,7 @@ impl Stage {
 
     /// Creates a client for a scheduler or one of its children. Each scheduler has its own host name, as a container does.
     pub(super) fn client(&self, link: &Arc<Link>, process: usize, pid: u32) -> Leasehold {
-        let owner = Owner {
-            host: format!("host-{process}"),
-            user: "user".to_owned(),
-            pid,
-            program: "job".to_owned(),
-            tag: format!("process{process}"),
-        };
-        Leasehold::builder().on_local_set().owner(owner).clock(self.world.clock(0)).store(link.store())
+        self.world.client(link, &format!("host-{process}"), pid, format!("process{process}"), 0)
     }
 }
 

@@ -42,7 +42,7 @@ pub(super) struct Director {
 impl Director {
     pub(super) fn new(stage: Rc<Stage>, config: Config) -> Self {
         let link = Arc::new(Link::new(stage.world.clone(), usize::MAX, None));
-        let client = stage.client(&link, "desk", 0, "operator".to_owned(), 0);
+        let client = stage.world.client(&link, "desk", 0, "operator".to_owned(), 0);
         Self { stage, client, config }
     }
 

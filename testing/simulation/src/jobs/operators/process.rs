@@ -71,7 +71,7 @@ impl Command for Program {
     fn client_of(&self, link: &Arc<Link>, pid: u32) -> Leasehold {
         let host = self.process.host;
         let tag = format!("process{}", self.id);
-        self.stage.client(link, &format!("host-{host}"), pid, tag, self.stage.plan.skews[host])
+        self.stage.world.client(link, &format!("host-{host}"), pid, tag, self.stage.plan.skews[host])
     }
 
     async fn execute(&self, _: &Link, run: Started<'_>) -> bool {

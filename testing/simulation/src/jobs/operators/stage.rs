@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use leasehold::config::{Config, Overrides};
-use leasehold::{Leasehold, Owner};
 use tokio::sync::Notify;
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::sleep;
@@ -91,12 +90,6 @@ impl Stage {
 
     pub(super) async fn sleep_until(&self, time: i64) {
         sleep(duration(time - self.now())).await;
-    }
-
-    pub(super) fn client(&self, link: &Arc<Link>, host: &str, pid: u32, tag: String, skew: i64) -> Leasehold {
-        let owner =
-            Owner { host: host.to_owned(), user: "user".to_owned(), pid, program: "job".to_owned(), tag };
-        Leasehold::builder().on_local_set().owner(owner).clock(self.world.clock(skew)).store(link.store())
     }
 
     /// Returns the schedule in a host's file.
