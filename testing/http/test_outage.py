@@ -1,5 +1,7 @@
 """A store that cannot be reached."""
 
+import itertools
+import threading
 import time
 import uuid
 
@@ -43,6 +45,38 @@ def test_an_unreachable_store_is_503_and_never_409_or_410(serve, store, name):
         until(lambda: post(server, f"{name}:{uuid.uuid4()}", ttl=ttl).status == 201)
         if scheme(store) != "zookeeper":
             until(lambda: renew(server, lease).status == 200)
+
+
+def post_during_stall(server, relay, first_stalled, name, **fields):
+    """Withholds the store's replies from number `first_stalled` on, for longer than the TTL.
+
+    Returns `None` if the request needs fewer replies.
+    """
+    replies = itertools.count(1)
+    relay.stall(lambda: next(replies) >= first_stalled)
+    timer = threading.Timer(1.2, relay.resume)
+    timer.start()
+    response = post(server, name, ttl="1s", **fields)
+    timer.cancel()
+    relay.resume()
+    return response if next(replies) > first_stalled else None
+
+
+def test_a_job_whose_lease_ends_before_the_response_is_503_and_keeps_its_attempt(serve, name):
+    job = {"once_key": "k", "retries": 0}
+    details = set()
+    with Relay(url_of("redis")) as relay:
+        server = serve(store=relay.url)
+        acquire(server, name)
+        for number in itertools.count(1):
+            response = post_during_stall(server, relay, number, f"{name}:{number}", **job)
+            if response is None:
+                break
+            if response.status != 201:
+                body = problem(response, 503)
+                details.add((body["code"], body["detail"]))
+                assert acquire(server, f"{name}:{number}", wait="1m", **job)["attempt"] == 1
+    assert ("LH0429", "the store is too slow: the lease ended before it could be returned") in details
 
 
 @pytest.mark.full
