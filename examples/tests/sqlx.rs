@@ -1,15 +1,20 @@
-//! The `sqlx` example, on MariaDB.
+//! The `sqlx` example, on MariaDB. Deadlocks are also tested on MySQL.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+#[path = "../../crates/leasehold/tests/integration/support/warnings.rs"]
+mod warnings;
 
 use std::time::Duration;
 
 use leasehold::db::{self, Dialect};
-use leasehold::{Code, Error, Lease, Leasehold};
+use leasehold::{Code, Error, JobOutcome, Lease, Leasehold};
 use leasehold_examples::sqlx_database::SqlxDatabase;
 use leasehold_testbed::servers::mysql::{Flavor, Mysqld, url};
 use leasehold_testbed::servers::or_skip;
 use sqlx::mysql::MySqlPoolOptions;
-use sqlx::{Connection as _, MySqlPool};
+use sqlx::{Connection as _, MySqlConnection, MySqlPool};
+
+use self::warnings::Warnings;
 
 fn strict_client() -> Leasehold {
     Leasehold::builder().strict(true).memory()
@@ -77,6 +82,101 @@ async fn payment_is_booked_once_and_its_connection_is_left_as_it_was() {
     Box::pin(row_lock_loses_no_debit(&url(&server))).await;
     Box::pin(early_read_ignores_an_open_transaction(&url(&server))).await;
     Box::pin(begin_in_the_work_makes_a_savepoint(&pool)).await;
+    Box::pin(deadlock_is_reported_only_if_the_work_goes_on(&url(&server))).await;
+}
+
+#[tokio::test]
+async fn deadlock_on_mysql_is_reported_only_if_the_work_goes_on() {
+    let Some(server) = or_skip(Mysqld::new(Flavor::MySql).start()) else { return };
+    let pool = MySqlPool::connect(&url(&server)).await.unwrap();
+    for table in [db::done_table(Dialect::MySql), db::fence_table(Dialect::MySql)] {
+        sqlx::raw_sql(table).execute(&pool).await.unwrap();
+    }
+    Box::pin(deadlock_is_reported_only_if_the_work_goes_on(&url(&server))).await;
+}
+
+async fn execute(db: &mut SqlxDatabase, sql: &'static str) -> sqlx::Result<()> {
+    sqlx::query(sql).execute(db.connection().await?).await.map(drop)
+}
+
+/// Makes `step` lose a deadlock when it asks for seat 2, or for the fence of the lock `taken`.
+async fn lose_deadlock(
+    url: &str,
+    db: &mut SqlxDatabase,
+    step: impl AsyncFnOnce(&mut SqlxDatabase) -> sqlx::Result<()>,
+) -> sqlx::Result<()> {
+    // InnoDB rolls back the transaction that has changed fewer rows.
+    let change_many = "BEGIN; INSERT INTO seat SELECT a.id * 100 + b.id FROM seat a, seat b; \
+                       INSERT INTO leasehold_fence VALUES ('taken', 1)";
+    let mut rival = MySqlConnection::connect(url).await.unwrap();
+    sqlx::raw_sql("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
+        .execute(&mut rival)
+        .await
+        .unwrap();
+    sqlx::raw_sql(change_many).execute(&mut rival).await.unwrap();
+    sqlx::raw_sql("DELETE FROM seat WHERE id = 2").execute(&mut rival).await.unwrap();
+    execute(db, "DELETE FROM seat WHERE id = 1").await.unwrap();
+    let win = sqlx::raw_sql("DELETE FROM seat WHERE id = 1; ROLLBACK").execute(&mut rival);
+    let (won, lost) = tokio::join!(win, step(db));
+    won.unwrap();
+    assert!(lost.as_ref().is_err_and(|error| error.to_string().contains("Deadlock")), "{lost:?}");
+    lost
+}
+
+/// The pool has one connection, so no case may leave a trace on it that changes the next one.
+async fn deadlock_is_reported_only_if_the_work_goes_on(url: &str) {
+    let pool = MySqlPoolOptions::new().max_connections(1).connect(url).await.unwrap();
+    let seats =
+        "CREATE TABLE seat (id INT PRIMARY KEY); INSERT INTO seat VALUES (1), (2), (3), (4), (5), (6), (7)";
+    sqlx::raw_sql(seats).execute(&pool).await.unwrap();
+    let database = &mut SqlxDatabase::new(pool);
+    let client = strict_client();
+    let warnings = Warnings::collect();
+    let is_reported = || warnings.take().iter().any(|line| line.contains("LH0567"));
+    let take_seat = async |db: &mut SqlxDatabase| execute(db, "DELETE FROM seat WHERE id = 2").await;
+    let call = client.idempotent("seat");
+
+    let work = async |_: &Lease, db: &mut SqlxDatabase| lose_deadlock(url, db, take_seat).await;
+    call.run_in(database, work).await.unwrap().unwrap_err();
+    assert!(!is_reported(), "a call");
+
+    let job = client.job("seats").period("1d");
+    let outcome = job.run_in(database, async |_, db| lose_deadlock(url, db, take_seat).await).await.unwrap();
+    assert!(matches!(outcome, JobOutcome::Ran(Err(_))), "{outcome:?}");
+    assert!(!is_reported(), "a job");
+
+    let work = async |_: &Lease, db: &mut SqlxDatabase| {
+        execute(db, "ROLLBACK").await?;
+        Err::<(), _>(sqlx::Error::RowNotFound)
+    };
+    call.run_in(database, work).await.unwrap().unwrap_err();
+    assert!(is_reported(), "the work's own rollback");
+
+    for name in ["free", "taken"] {
+        let lock = client.lock(name);
+        let inner = async |db: &mut SqlxDatabase| {
+            lock.run_in(Duration::from_secs(60), db, async |_, db| take_seat(db).await).await.unwrap()
+        };
+        let work = async |_: &Lease, db: &mut SqlxDatabase| lose_deadlock(url, db, inner).await;
+        call.run_in(database, work).await.unwrap().unwrap_err();
+        assert!(!is_reported(), "the inner lock {name}");
+
+        let work = async |_: &Lease, db: &mut SqlxDatabase| {
+            let lost = lose_deadlock(url, db, inner).await;
+            execute(db, "INSERT INTO seat SELECT MAX(id) + 1 FROM seat").await.unwrap();
+            lost
+        };
+        call.run_in(database, work).await.unwrap().unwrap_err();
+        assert!(is_reported(), "a write after the inner lock {name}");
+    }
+
+    let work = async |_: &Lease, db: &mut SqlxDatabase| {
+        let lost = lose_deadlock(url, db, take_seat).await;
+        execute(db, "INSERT INTO seat SELECT MAX(id) + 1 FROM seat").await.unwrap();
+        lost
+    };
+    call.run_in(database, work).await.unwrap().unwrap_err();
+    assert!(is_reported(), "a write after the deadlock");
 }
 
 /// The pool has one connection, so each call also shows that the one before has left sqlx without a transaction.

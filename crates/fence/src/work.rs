@@ -20,6 +20,7 @@ mod fence;
 
 mod limits;
 
+mod diagnostics;
 mod fate;
 mod schema;
 mod sqlite_file;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use leasehold_core::{BootTime, Busy, Error, Lost, fault};
 
 use super::database::{Database, Dialect, Failure, StatementKind};
+use super::diagnostics;
 use super::done::{Claimant, Claimed, Found, Row, Verdict};
 use super::failure::{Cause, Fault, Stop, unusable};
 use super::fate::{self, Fate, Writer};
@@ -37,6 +38,8 @@ pub struct Transaction {
     plan: Plan,
     /// Whether the caller's transaction is known to have read nothing.
     is_fresh: bool,
+    /// Whether the caller cannot read the work's errors, so that MySQL must be asked for the last one.
+    has_opaque_errors: bool,
     /// Whether there may be something to roll back.
     is_begun: bool,
     /// Whether the session may have our limits.
@@ -76,6 +79,7 @@ impl Transaction {
         Self {
             plan,
             is_fresh: false,
+            has_opaque_errors: false,
             is_begun: false,
             is_limited: false,
             has_own_wait: false,
@@ -131,6 +135,12 @@ impl Transaction {
         self.is_fresh = true;
     }
 
+    /// Notes that the caller cannot pass the work's error to [`diagnose`](Self::diagnose), as in Rust, where it has any type.
+    /// After a failure, MySQL is then asked how the last statement has ended.
+    pub fn note_opaque_errors(&mut self) {
+        self.has_opaque_errors = true;
+    }
+
     /// Begins, claims the row and passes the fences. A transaction of its own is retried after a conflict.
     ///
     /// # Errors
@@ -150,6 +160,10 @@ impl Transaction {
                 Ok(opened) => return Ok(opened),
                 Err(fault) => fault,
             };
+            if self.plan.is_joined {
+                self.has_lost_conflict =
+                    session.dialect() == Dialect::MySql && fault.cause() == Some(Cause::Conflict);
+            }
             self.roll_back(session).await;
             limits.wait = deadline.since(holder.now());
             let can_retry = !self.plan.is_joined && !self.is_damaged && limits.wait > delay;
@@ -448,6 +462,9 @@ impl Transaction {
         if !self.is_begun {
             return self.roll_back(session).await;
         }
+        if self.has_opaque_errors && session.dialect() == Dialect::MySql {
+            self.has_lost_conflict = diagnostics::has_conflict(session).await.unwrap_or(false);
+        }
         let fate = self.learn_fate(session).await.ok();
         if fate == Some(Fate::RolledBack) && !self.has_lost_conflict {
             self.may_have_committed = fate::is_autocommitting(session).await.unwrap_or(false);
@@ -591,6 +608,10 @@ impl Transaction {
             self.is_limited = false;
         }
         self.restore(session).await;
+        // The enclosing work is rolled back too, and will ask for the reason in its turn.
+        if self.plan.is_joined && self.has_opaque_errors && self.has_lost_conflict {
+            drop(diagnostics::restore_conflict(session).await);
+        }
     }
 
     async fn control<D: Database>(

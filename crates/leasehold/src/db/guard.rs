@@ -175,6 +175,11 @@ impl Guard {
         self.transaction.note_fresh();
     }
 
+    /// Notes that nobody will pass the work's error to [`diagnose`](Self::diagnose).
+    pub(crate) fn note_opaque_errors(&mut self) {
+        self.transaction.note_opaque_errors();
+    }
+
     /// Begins the transaction. After an error, it is rolled back.
     pub(crate) async fn open<D: Database>(&mut self, database: &mut D) -> Result<Start, Stop<D::Error>> {
         let opened = self.transaction.open(database, &self.holder).await;

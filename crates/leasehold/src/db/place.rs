@@ -74,7 +74,8 @@ impl Place {
     }
 
     /// Makes a guard part of the transaction.
-    pub(super) async fn admit(&self, guard: Guard) -> OwnedMutexGuard<Guard> {
+    pub(super) async fn admit(&self, mut guard: Guard) -> OwnedMutexGuard<Guard> {
+        guard.note_opaque_errors();
         let guard = Arc::new(tokio::sync::Mutex::new(guard.keeping(self.open.kept.clone())));
         if self.is_joined {
             self.joined().guards.push(guard.clone());
