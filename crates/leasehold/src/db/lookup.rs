@@ -108,7 +108,7 @@ impl Lookup {
         {
             if let Some(schema) = &row.schema {
                 let slot = self.call.slot()?;
-                Key { client: self.call.client(), name: self.call.full_name()?.as_str(), slot: slot.key() }
+                Key { client: self.call.client(), name: self.call.name(), slot: slot.key() }
                     .check_schema(schema)?;
             }
             return self.call.replay(Some(&row.result)).map(Begun::Replay);

@@ -12,7 +12,7 @@ use crate::primitives::kept::Kept;
 /// What identifies the row of a call or a job.
 pub(super) struct Key<'a> {
     pub(super) client: &'a Leasehold,
-    /// The lock's name, with or without its namespace.
+    /// The lock's name, without its namespace.
     pub(super) name: &'a str,
     pub(super) slot: &'a str,
 }
@@ -22,9 +22,8 @@ impl Key<'_> {
     pub(super) fn check_schema(&self, schema: &Schema) -> Result<()> {
         let Some(text) = self.text() else { return Ok(()) };
         let client = &self.client.client;
-        // Tenants with a namespace each have no key in common.
-        let table = format!("{}\n{}", self.client.namespace(), schema.table);
-        let Some(first) = client.tenants.find_other(&table, &schema.name, &text) else { return Ok(()) };
+        let other = client.tenants.find_other(self.client.namespace(), &schema.table, &schema.name, &text);
+        let Some(first) = other else { return Ok(()) };
         let details = [("first", first.as_str()), ("second", schema.name.as_str())];
         let situation = Situation::before_work(client.shared.is_strict);
         let place = client.warned.place(&schema.table);
@@ -42,7 +41,8 @@ impl Key<'_> {
         first: &str,
         second: &str,
     ) -> Result<()> {
-        if self.text().is_none_or(|text| tenants::names(&text, second)) {
+        let Some(text) = self.text() else { return Ok(()) };
+        if tenants::names(self.client.namespace(), second) || tenants::names(&text, second) {
             return Ok(());
         }
         let details = [("setting", "the schema"), ("first", first), ("second", second)];
@@ -59,6 +59,6 @@ impl Key<'_> {
         if lock_name(self.name).ok()?.as_str() != self.name {
             return None;
         }
-        Some(format!("{} {} {}", self.client.namespace(), self.name, self.slot))
+        Some(format!("{} {}", self.name, self.slot))
     }
 }

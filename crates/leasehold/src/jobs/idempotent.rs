@@ -276,6 +276,11 @@ impl Idempotent {
         &self.request
     }
 
+    /// Returns the name of the key's lock, without its namespace.
+    pub(crate) fn name(&self) -> &str {
+        &self.job.name
+    }
+
     /// Returns the name of the key's lock, with its namespace.
     pub(crate) fn full_name(&self) -> Result<&LockName> {
         self.job.lock.full_name()

@@ -113,6 +113,19 @@ async fn keys_that_name_their_tenant_or_may_do_so_are_accepted() {
 }
 
 #[tokio::test]
+async fn key_with_a_uuid_is_refused_only_if_another_schema_has_used_it() {
+    let client = &client(true);
+    let first = "pay:3f2b8c1e-7a4d-4e9b-b1c6-5d0e9f8a7b62";
+    let second = "pay:9c41d7a0-52e3-4f68-8b2d-e6a1c0f4d973";
+    pay(client, first, &mut Tenant::of("a"), |_| ()).await.unwrap();
+    pay(client, "cleanup", &mut Tenant::of("public"), |_| ()).await.unwrap();
+    pay(client, second, &mut Tenant::of("b"), |_| ()).await.unwrap();
+    pay(client, first, &mut Tenant::of("a"), |_| ()).await.unwrap();
+    let refused = pay(client, first, &mut Tenant::of("b"), |_| panic!("the work has run")).await;
+    assert_eq!(refused.unwrap_err().code(), Mistake::SharedDoneTable.code());
+}
+
+#[tokio::test]
 async fn work_that_changes_its_schema_is_warned_of_or_rolled_back() {
     let warnings = Warnings::collect();
     pay(&client(false), "pay:1", &mut Tenant::of("a"), |db| db.schema = "b").await.unwrap();
