@@ -93,6 +93,7 @@ pub struct Run {
     pub signal: Option<i64>,
     /// The termination signal that `leasehold` received while the command ran.
     pub interrupted_by: Option<i32>,
+    is_shown_as_stopped: bool,
     /// The processes that kept the lock after the command had ended.
     pub leftovers: Option<Leftovers>,
     /// Why it failed, if no exit code says so, or what was unusual about its success.
@@ -146,8 +147,7 @@ impl Run {
         if let Some(other) = &self.waiting_for {
             return format!("reserved (waiting for {other})");
         }
-        // Another error says more, as in `stopped 10 times`.
-        if self.was_stopped() && self.error.as_deref().is_none_or(|error| error == RecordText::STOPPED) {
+        if self.is_shown_as_stopped {
             return RecordText::STOPPED.to_owned();
         }
         if let (RunOutcome::Ok | RunOutcome::Failed, Some(error)) = (&self.outcome, &self.error) {
@@ -185,6 +185,7 @@ impl Run {
             code: text.exit_code,
             signal: text.signal,
             interrupted_by: text.interrupted_by,
+            is_shown_as_stopped: text.is_shown_as_stopped(),
             leftovers: text.leftovers.clone(),
             error: text.error.clone(),
             token: text.token,
@@ -231,6 +232,7 @@ impl Run {
             code: None,
             signal: None,
             interrupted_by: None,
+            is_shown_as_stopped: false,
             leftovers: None,
             error: None,
             token: entry.token.map(leasehold::Token::get),
@@ -372,10 +374,7 @@ fn runs_and_skips(records: &[(RecordId, Record)], holders: &[Entry], now: u64) -
         {
             // Every standby gives up after the last attempt has failed.
             let follows_failure = !run.ok() && run.slot == text.slot;
-            // So does the scheduler that started the attempt, but its host has not skipped the job.
-            let is_own_failure =
-                follows_failure && skip.reason == SkipReason::GaveUp && skip.host == run.host;
-            if !is_own_failure {
+            if run.ok() || !text.gives_up_after_failure_of(&run.host, run.slot.as_deref()) {
                 skips::count(&mut run.skipped, &skip.host);
             }
             if follows_failure || matches!(skip.reason, SkipReason::Busy | SkipReason::Done) {

@@ -56,7 +56,7 @@ fn text(
         let host = if hosts == 1 { "host" } else { "hosts" };
         rows.push(("skipped", format!("{times} {time} since then on {hosts} {host}")));
     }
-    let failed = history.recent.first().filter(|run| !run.ok());
+    let failed = history.recent.first().filter(|run| !run.ok() && !run.was_stopped);
     match (holder, failed) {
         (Some(holder), _) => {
             let host = &holder.host;
@@ -122,7 +122,13 @@ mod tests {
             ms: 250_000,
             ..EndedRun::default()
         });
-        let run = PastRun { outcome: Outcome::Failed, code: Some(3), ms: 9000, host: "web-3".to_owned() };
+        let run = PastRun {
+            outcome: Outcome::Failed,
+            code: Some(3),
+            ms: 9000,
+            host: "web-3".to_owned(),
+            was_stopped: false,
+        };
         let mut history = History::default();
         history.ok = ok;
         history.skips = 1741;
@@ -139,7 +145,7 @@ mod tests {
             assert!(text.lines().any(|found| found == line), "{line}: {text}");
         }
         let how = |outcome: Outcome| {
-            let run = PastRun { outcome, code: None, ms: 9000, host: "web-3".to_owned() };
+            let run = PastRun { outcome, code: None, ms: 9000, host: "web-3".to_owned(), was_stopped: false };
             let mut history = overdue.history.clone();
             history.recent = vec![run];
             super::text(

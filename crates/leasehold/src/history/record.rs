@@ -183,6 +183,24 @@ impl RecordText {
         self.outcome.as_ref().is_some_and(Outcome::is_failure)
     }
 
+    /// Returns whether this is a run that is shown as stopped instead of failed, because it was told to stop, as in a
+    /// deployment. Another error says more, as in `stopped 10 times`.
+    #[must_use]
+    pub fn is_shown_as_stopped(&self) -> bool {
+        let is_stop = match &self.error {
+            Some(error) => error == Self::STOPPED,
+            None => self.interrupted_by.is_some(),
+        };
+        self.outcome == Some(Outcome::Failed) && is_stop
+    }
+
+    /// Returns whether this skip only says that `host` gives up after its own failure at `slot`. That host has not skipped
+    /// the job.
+    #[must_use]
+    pub fn gives_up_after_failure_of(&self, host: &str, slot: Option<&str>) -> bool {
+        self.reason == Some(SkipReason::GaveUp) && self.host() == host && self.slot.as_deref() == slot
+    }
+
     /// Returns whether this is a skip because of a pause.
     pub(crate) fn is_paused(&self) -> bool {
         self.reason == Some(SkipReason::Paused)

@@ -33,6 +33,8 @@ pub struct PastRun {
     pub ms: u64,
     /// Where it ran.
     pub host: String,
+    /// Whether it [is shown as stopped](RecordText::is_shown_as_stopped). An older version's summary does not say.
+    pub was_stopped: bool,
 }
 
 impl PastRun {
@@ -188,9 +190,16 @@ impl History {
             .rev()
             .find_map(|(_, record, text)| Self::from_summary(text.so_far.as_ref()?, record.age));
         let mut history = embedded.unwrap_or_default();
-        for (id, record, text) in texts.iter().filter(|(id, ..)| *id > history.upto).collect::<Vec<_>>() {
-            history.add(record.kind, text, record.age);
-            history.upto = *id;
+        let summarized = history.upto;
+        let mut last_run = None;
+        for &(id, record, text) in &texts {
+            if id > summarized {
+                history.add(record.kind, text, record.age, last_run);
+                history.upto = id;
+            }
+            if record.kind == RecordKind::Run {
+                last_run = Some(text);
+            }
         }
         let limit = texts.iter().rev().find_map(|(.., text)| text.overdue_ms);
         history.overdue_limit = limit.map(Duration::from_millis);
@@ -230,8 +239,8 @@ impl History {
         Self { ok, failed, last_run_ago, ..self }
     }
 
-    /// Adds a record of age `ago`.
-    fn add(&mut self, kind: RecordKind, text: &RecordText, ago: Duration) {
+    /// Adds a record of age `ago`, which follows that of `last_run`.
+    fn add(&mut self, kind: RecordKind, text: &RecordText, ago: Duration, last_run: Option<&RecordText>) {
         let host = text.host().to_owned();
         self.first_ago.get_or_insert(ago);
         match kind {
@@ -239,7 +248,7 @@ impl History {
                 let ms = text.ms.unwrap_or(0);
                 let outcome = text.outcome.clone().unwrap_or_else(|| Outcome::Other("?".to_owned()));
                 let code = text.exit_code.and_then(|code| u64::try_from(code).ok());
-                let past = PastRun { outcome, code, ms, host };
+                let past = PastRun { outcome, code, ms, host, was_stopped: text.is_shown_as_stopped() };
                 if past.ok() {
                     self.ok = Some(EndedRun::of(text, ago));
                     if text.is_for_listed_period() {
@@ -254,6 +263,12 @@ impl History {
                 self.recent.truncate(RECENT_RUNS);
             }
             RecordKind::Skip => {
+                if let Some(run) = last_run
+                    && !run.is_success()
+                    && text.gives_up_after_failure_of(run.host(), run.slot.as_deref())
+                {
+                    return;
+                }
                 self.skips = self.skips.saturating_add(1);
                 if self.hosts.len() < MAX_HOSTS && !self.hosts.contains(&host) {
                     self.hosts.push(host);
@@ -289,8 +304,13 @@ impl History {
         let stored = |run: &Option<EndedRun>| {
             json!(run.as_ref().map(|EndedRun { ago, host, ms, .. }| json!([millis(*ago), host, ms])))
         };
-        let recent =
-            recent.iter().map(|PastRun { outcome, code, ms, host }| json!([outcome, code, ms, host]));
+        let recent = recent.iter().map(|PastRun { outcome, code, ms, host, was_stopped }| {
+            if *was_stopped {
+                json!([outcome, code, ms, host, true])
+            } else {
+                json!([outcome, code, ms, host])
+            }
+        });
         let mut summary = json!({
             "upto": upto.0, "first_ago_ms": first_ago.map(millis), "ok": stored(ok), "skips": skips,
             "hosts": hosts, "good_ms": success_ms, "recent": recent.collect::<Vec<_>>(),
@@ -319,6 +339,7 @@ impl History {
                 code: value[1].as_u64(),
                 ms: value[2].as_u64()?,
                 host: value[3].as_str()?.to_owned(),
+                was_stopped: value[4] == true,
             })
         };
         let success = |ok: &Value| {
@@ -401,6 +422,35 @@ mod tests {
         let history = History::of(&both);
         assert_eq!(history.ok.as_ref().map(|run| run.ms), Some(5));
         assert_eq!(history.skips, 1);
+    }
+
+    #[test]
+    fn a_summary_keeps_which_runs_were_stopped() {
+        let runs = [
+            json!({"outcome": "failed", "error": "stopped"}),
+            json!({"outcome": "failed", "signal": 15, "interrupted_by": 15}),
+            json!({"outcome": "failed", "interrupted_by": 15, "error": "stopped 10 times"}),
+            json!({"outcome": "failed", "exit_code": 3}),
+        ];
+        let records = Vec::from_iter((1..).zip(&runs).map(|(id, run)| record(id, RecordKind::Run, run, 9)));
+        let skip = json!({"so_far": History::of(&records).summary()});
+        let later = History::of(&[record(5, RecordKind::Skip, &skip, 1)]);
+        assert_eq!(
+            Vec::from_iter(later.recent.iter().map(|run| run.was_stopped)),
+            [false, false, true, true]
+        );
+    }
+
+    #[test]
+    fn giving_up_after_an_own_failure_is_no_skip() {
+        let failure =
+            record(1, RecordKind::Run, &json!({"host": "a", "outcome": "failed", "slot": "mon"}), 9);
+        let so_far = History::of(std::slice::from_ref(&failure)).summary();
+        for (host, slot, skips) in [("a", "mon", 0), ("b", "mon", 1), ("a", "tue", 1)] {
+            let skip = json!({"host": host, "reason": "gave_up", "slot": slot, "so_far": so_far});
+            let history = History::of(&[failure.clone(), record(2, RecordKind::Skip, &skip, 8)]);
+            assert_eq!(history.skips, skips, "{host}, {slot}");
+        }
     }
 
     #[test]

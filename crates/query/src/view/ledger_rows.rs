@@ -7,7 +7,7 @@ use leasehold::{Clock, Marker, Snapshot};
 use crate::format::{host_of, humanize, micros, utc_seconds};
 use crate::ledger::LedgerState;
 use crate::{jobs, pauses, view};
-use leasehold::history::PastRun;
+use leasehold::history::{PastRun, RecordText};
 use leasehold::jobs::OnceSettings;
 use leasehold::jobs::list::JobStatus;
 
@@ -65,6 +65,9 @@ fn format_run(run: &PastRun) -> String {
     if run.ok() {
         return format!("ok {took}");
     }
+    if run.was_stopped {
+        return format!("{} {took} ({})", RecordText::STOPPED, run.host);
+    }
     let code = run.code.map_or_else(String::new, |code| format!("exit {code}, "));
     format!("{} {took} ({code}{})", run.outcome.text().to_uppercase(), run.host)
 }
@@ -88,7 +91,17 @@ fn label(slot: &view::Slot) -> String {
 
 #[cfg(test)]
 mod tests {
+    use leasehold::history::Outcome;
+
     use super::*;
+
+    #[test]
+    fn a_stopped_run_is_not_shown_as_failed() {
+        let host = "web-1".to_owned();
+        let run = PastRun { outcome: Outcome::Failed, code: Some(143), ms: 2000, host, was_stopped: false };
+        assert_eq!(format_run(&run), "FAILED 2.0s (exit 143, web-1)");
+        assert_eq!(format_run(&PastRun { was_stopped: true, ..run }), "stopped 2.0s (web-1)");
+    }
 
     #[test]
     fn a_key_is_named_once() {
