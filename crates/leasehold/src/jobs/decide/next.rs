@@ -24,6 +24,10 @@ use crate::markers::Relation;
 pub(crate) const GRACE: Duration = Duration::from_secs(60);
 /// The longest that a caller that has failed leaves the next attempt to others. It is less than [`START_ALLOWANCE`].
 const MAX_YIELD: Duration = Duration::from_secs(60);
+/// The longest interval between two looks of a standby.
+const MAX_LOOK_INTERVAL: Duration = Duration::from_secs(45);
+/// The same for a blocked caller that has failed. With their jitter, the two add up to less than [`MAX_YIELD`].
+const MAX_FAILED_LOOK_INTERVAL: Duration = Duration::from_secs(4);
 const PASS: Next = Next::Pass { why: Passed::Settled };
 
 /// What a run does next.
@@ -97,6 +101,19 @@ pub(crate) fn stays_until(
 pub(crate) fn watches(observations: &Observations, settings: &JobSettings) -> bool {
     let repeats_request = settings.policy.first_try == FirstTry::Never && settings.recovery.is_some();
     settings.standby().is_some() || observations.previous.is_some() || repeats_request
+}
+
+/// Returns the longest interval between two looks at a lock with this `ttl`, before its jitter.
+///
+/// A caller that has failed looks more often while it is blocked, because its wait for the others counts from its last look
+/// that found it blocked. If all looked every 9 s, that look could come 9 s before the end of a pause, and another host's
+/// 9 s after the end, when a wait of 15 s is over.
+pub(crate) fn look_interval(observations: &Observations, ttl: Duration) -> Duration {
+    if observations.has_failed && observations.was_blocked_at_last_read() {
+        (ttl / 8).min(MAX_FAILED_LOOK_INTERVAL)
+    } else {
+        (ttl / 4).min(MAX_LOOK_INTERVAL)
+    }
 }
 
 /// Returns whether a run that gives up must warn, because nothing else reports that its work is missing. The list of jobs

@@ -167,6 +167,11 @@ impl Observations {
         }
     }
 
+    /// Returns whether the lock, a pause or an outage was in the way at its last read of the facts, or has been since.
+    pub(super) fn was_blocked_at_last_read(&self) -> bool {
+        self.blocked_at.is_some() && self.blocked_at >= self.marker.last_read
+    }
+
     /// Notes that the lock was read, which `took` this long. If that ends an outage, the wait for a late marker begins.
     ///
     /// Requests are repeated while the store is down, so a short outage shows only as a delay. A link that is always slow

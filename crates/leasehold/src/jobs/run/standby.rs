@@ -23,10 +23,9 @@ use crate::jobs::outcome::{GiveUp, Refusal};
 use crate::jobs::policy::Role;
 use crate::lease::outer;
 
-/// The first interval between two looks. It doubles up to a quarter of the TTL, so a short job keeps nobody for long.
+/// The first interval between two looks. It doubles up to [`next::look_interval`], so a short job keeps nobody for long.
 const FIRST_INTERVAL: Duration = Duration::from_millis(250);
 const MIN_INTERVAL: Duration = Duration::from_millis(25);
-const MAX_INTERVAL: Duration = Duration::from_secs(45);
 /// Limits the reads for a marker with a very short lifetime.
 const MIN_REREAD_INTERVAL: Duration = Duration::from_millis(250);
 /// How long an attempt waits for the record of the one before it.
@@ -304,8 +303,8 @@ impl Standby {
 
     /// Returns the time of the next look, which is no later than the end of a standby that has yet to end.
     fn look_after(&self, errors: u32, now: BootTime, ttl: Duration) -> BootTime {
-        let longest = (ttl / 4).min(self.reread_interval()).clamp(MIN_INTERVAL, MAX_INTERVAL);
         let observations = &self.observations;
+        let longest = next::look_interval(observations, ttl).min(self.reread_interval()).max(MIN_INTERVAL);
         let doublings = observations.looks.saturating_add(errors).saturating_sub(1);
         let time =
             now.after(jitter(FIRST_INTERVAL.saturating_mul(2_u32.saturating_pow(doublings)).min(longest)));

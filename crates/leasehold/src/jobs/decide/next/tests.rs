@@ -4,6 +4,7 @@ use leasehold_core::{ClaimId, Entry, Holder, LockMode, LockName, MarkerKind, Not
 
 use super::*;
 use crate::config::{LockSettings, Wait};
+use crate::engine::options::JITTER;
 use crate::jobs::decide::observations::{PreviousAttempt, Watching};
 use crate::jobs::outcome::AttemptEnd::{Failed, Lost, Stopped, Succeeded};
 use crate::jobs::policy::Rules;
@@ -272,6 +273,27 @@ fn a_caller_that_has_failed_leaves_the_retry_to_others_for_a_while() {
         ("the same host asks again", on_host("web-1"), "wait 15"),
         ("another host asks", on_host("web-2"), "claim 2"),
     ]);
+}
+
+#[test]
+fn the_others_look_after_a_pause_before_a_caller_that_has_failed_takes_the_retry() {
+    for ttl in [1, 30, 120, 180, HOUR].map(secs) {
+        let paused = |case: Case| {
+            case.paused().with(|case| case.observations.standby.as_mut().unwrap().ttl = ttl).after(0)
+        };
+        let slowest = |case: &Case| look_interval(&case.observations, ttl).mul_f64(1.0 + JITTER);
+        let other = paused(scheduler().attempt(1, Some(Failed), 60));
+        let mut failed = paused(scheduler().own_failure(60));
+        // The pause ends just before the next look of the failed caller, and just after a look of the other.
+        failed.now = failed.now.after(slowest(&failed));
+        failed.facts.pause = None;
+        failed.next();
+        let decision = next(&failed.facts, &failed.observations, &failed.settings, failed.now);
+        let Next::Wait(until) = decision else { panic!("{ttl:?}: {decision:?}") };
+        assert!(until.since(failed.now) > slowest(&other), "{ttl:?}");
+        assert!(until.since(failed.now) < START_ALLOWANCE, "{ttl:?}");
+        assert_eq!(slowest(&failed), slowest(&other), "{ttl:?}");
+    }
 }
 
 #[test]
