@@ -5,6 +5,7 @@
 
 mod blocked;
 mod hung;
+mod leaving;
 mod parts;
 mod reading;
 mod retired;
@@ -193,6 +194,7 @@ impl Index {
             }
         }
         blocked::find(client, &mut jobs).await?;
+        Box::pin(leaving::postpone_deadlines(client, &mut jobs)).await;
         for job in &mut jobs {
             if let Some(earlier) = self.remembered.get(&job.name) {
                 job.note_release(earlier);
@@ -234,6 +236,7 @@ pub async fn read_one(client: &Leasehold, config: &Config, name: &LockName) -> R
     let job = found.status(&names, reader);
     let mut job = job.map(|(job, _)| job.with_pause(&pauses));
     blocked::find(client, job.as_mut_slice()).await?;
+    Box::pin(leaving::postpone_deadlines(client, job.as_mut_slice())).await;
     Ok(job)
 }
 

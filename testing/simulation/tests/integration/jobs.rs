@@ -45,6 +45,13 @@ fn a_single_read_at_the_end_of_a_stopped_run_shows_no_failure() {
     assert!(output.status.success(), "{text}");
 }
 
+#[test]
+fn a_host_that_has_failed_leaves_the_retry_to_another_after_a_pause() {
+    let (output, text) = run(&["--jobs", "--operators", "--replay", "638"]);
+    assert!(output.status.success(), "{text}");
+    assert!(text.contains("RetryAfterPause: 1"), "{text}");
+}
+
 /// Runs one scenario of each incident. The part `alert-simulation` runs 500.
 #[test]
 #[cfg_attr(xtask, heavy)]
@@ -100,6 +107,11 @@ fn a_restart_during_a_cooldown_misses_no_firing() {
 #[test]
 fn a_run_that_dies_after_waiting_for_the_one_before_it_is_reported() {
     replay_alerts("381", &["work: 450000", "report ends: Killed", "sends Failed for report"]);
+}
+
+#[test]
+fn a_withdrawn_canarys_line_is_not_overdue_before_it_retires() {
+    replay_alerts("778", &["incident Canary", "is_named: false", "overdue: 90000", "SilentCanary: 1"]);
 }
 
 #[test]

@@ -342,7 +342,7 @@ impl JobStatus {
         !self.is_paused() && self.overdue_at.is_some_and(|due| due < self.at)
     }
 
-    /// Returns whether it is past its limit, and only a pause keeps it from being overdue.
+    /// Returns whether it is past its limit, and only a pause or its coming retirement keeps it from being overdue.
     #[must_use]
     pub fn is_excused(&self) -> bool {
         !self.is_overdue() && self.unexcused_at.is_some_and(|due| due < self.at)

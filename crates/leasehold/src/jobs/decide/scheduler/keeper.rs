@@ -18,7 +18,7 @@ mod removals;
 pub(crate) mod step;
 #[cfg(test)]
 mod tests;
-mod versions;
+pub(crate) mod versions;
 
 use std::time::Duration;
 

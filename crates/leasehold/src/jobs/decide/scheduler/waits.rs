@@ -21,6 +21,9 @@ pub(crate) const HEARTBEAT_LIFETIME: Duration = Duration::from_secs(30);
 /// A newer version counts as withdrawn this long after its last stop. Until then, its scheduler may only be restarting, or
 /// the whole fleet may be stopping.
 pub(super) const WITHDRAWN_AFTER: Duration = HEARTBEAT_LIFETIME;
+/// The lines of a version that is gone have retired this long after its last stop, with two rounds to spare.
+pub(crate) const RETIRED_WITHIN: Duration =
+    WITHDRAWN_AFTER.saturating_add(HEARTBEAT_INTERVAL.saturating_mul(3));
 /// A running scheduler stores its schedule again within this time, if another client has ended it.
 pub(super) const RESTORED_WITHIN: Duration = READ_INTERVAL.saturating_add(Duration::from_secs(3));
 /// The largest difference from the store's clock that passes without a warning.

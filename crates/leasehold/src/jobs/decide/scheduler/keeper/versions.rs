@@ -5,8 +5,9 @@
 //! trace of a death.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use crate::jobs::decide::scheduler::waits::WITHDRAWN_AFTER;
+use crate::jobs::decide::scheduler::waits::{RETIRED_WITHIN, WITHDRAWN_AFTER};
 use crate::jobs::facts::crontabs::{Changes, Join, Load, Versions};
 
 /// A version keeps the joins of this many schedulers without a heartbeat, because they may only have been cut off.
@@ -50,7 +51,9 @@ pub(super) fn judge(versions: &Versions, own: &str, has_lines: bool) -> JudgedLo
             judged.current.push(load);
         } else if is_older_than_own {
             judged.replaced.push(load);
-        } else if may_withdraw && has_stopped_cleanly(versions, &load.version) {
+        } else if may_withdraw
+            && clean_stop(versions, &load.version).is_some_and(|ago| ago >= WITHDRAWN_AFTER)
+        {
             judged.withdrawn.push(load);
         } else {
             judged.current.push(load);
@@ -59,14 +62,40 @@ pub(super) fn judge(versions: &Versions, own: &str, has_lines: bool) -> JudgedLo
     judged
 }
 
+/// The loads of a crontab, as a reader of the list judges them before a scheduler has retired anything.
+#[derive(Debug, Default)]
+pub(crate) struct LeavingLoads {
+    /// These have just stopped cleanly, each this long ago, and a version that will retire their lines runs.
+    pub(crate) stopped: Vec<(Load, Duration)>,
+    /// These run, or their schedulers may have died.
+    pub(crate) staying: Vec<Load>,
+}
+
+/// Finds the loads whose own lines are about to retire, unless one of their schedulers returns.
+pub(crate) fn leaving(versions: &Versions) -> LeavingLoads {
+    let has_successor =
+        versions.loads.iter().any(|load| load.parts > 0 && is_running(versions, &load.version));
+    let mut loads = LeavingLoads::default();
+    for load in versions.loads.iter().cloned() {
+        match clean_stop(versions, &load.version) {
+            Some(ago) if has_successor && ago < RETIRED_WITHIN => loads.stopped.push((load, ago)),
+            Some(_) => {}
+            None => loads.staying.push(load),
+        }
+    }
+    loads
+}
+
 fn is_running(versions: &Versions, version: &str) -> bool {
     versions.heartbeats.iter().any(|heartbeat| heartbeat.version == version)
 }
 
-fn has_stopped_cleanly(versions: &Versions, version: &str) -> bool {
-    let last_stop = versions.stops.iter().find(|stop| stop.version == version);
-    last_stop.is_some_and(|stop| stop.age >= WITHDRAWN_AFTER)
-        && versions.joins.iter().all(|join| join.version != version)
+/// Returns how long ago the last scheduler of a version has stopped, if all of them have done so cleanly.
+fn clean_stop(versions: &Versions, version: &str) -> Option<Duration> {
+    if is_running(versions, version) || versions.joins.iter().any(|join| join.version == version) {
+        return None;
+    }
+    versions.stops.iter().find(|stop| stop.version == version).map(|stop| stop.age)
 }
 
 /// Returns the changes that keep the joins and stops few, however often schedulers restart. No judgement depends on a marker
@@ -116,10 +145,49 @@ mod tests {
     use super::*;
     use crate::jobs::facts::crontabs::{Heartbeat, Stop};
 
+    /// Each digit is a version. The loads are newest first, and version 0 has no lines.
+    fn versions([loads, running, joined, stopped]: [&str; 4], age: Duration) -> Versions {
+        let load = |version: char| Load {
+            version: version.into(),
+            parts: usize::from(version != '0'),
+            ..Load::default()
+        };
+        let heartbeat = |version: char| Heartbeat { version: version.into(), ..Heartbeat::default() };
+        let stop = |version: char| Stop { key: String::new(), version: version.into(), age };
+        Versions {
+            loads: loads.chars().map(load).collect(),
+            heartbeats: running.chars().map(heartbeat).collect(),
+            joins: joined.chars().map(|version| Join::of_unknown(&version.to_string())).collect(),
+            stops: stopped.chars().map(stop).collect(),
+        }
+    }
+
+    fn digits(loads: Vec<Load>) -> String {
+        loads.into_iter().map(|load| load.version).collect()
+    }
+
+    #[test]
+    fn a_version_is_leaving_for_a_while_after_its_clean_stop_if_another_runs() {
+        for (situation, markers, age, expected) in [
+            ("a canary has just stopped", ["32", "2", "2", "3"], Duration::ZERO, ["3", "2"]),
+            ("it counts as withdrawn", ["32", "2", "2", "3"], WITHDRAWN_AFTER, ["3", "2"]),
+            ("nobody has retired its lines", ["32", "2", "2", "3"], RETIRED_WITHIN, ["", "2"]),
+            ("one was killed and one has stopped", ["32", "2", "23", "3"], Duration::ZERO, ["", "32"]),
+            ("it has returned", ["32", "23", "2", "3"], Duration::ZERO, ["", "32"]),
+            ("the whole fleet has stopped", ["32", "", "", "32"], Duration::ZERO, ["", ""]),
+            ("a deployment has just ended", ["21", "2", "2", "1"], Duration::ZERO, ["1", "2"]),
+            ("its file has no job", ["01", "0", "0", "1"], Duration::ZERO, ["", "0"]),
+        ] {
+            let LeavingLoads { stopped, staying } = leaving(&versions(markers, age));
+            let stopped = stopped.into_iter().map(|(load, _)| load).collect();
+            assert_eq!([stopped, staying].map(digits), expected, "{situation}");
+        }
+    }
+
     #[test]
     fn a_version_is_gone_if_it_is_replaced_or_all_its_schedulers_have_stopped() {
-        // Each digit is a version. The loads are newest first, and the scheduler has version 2.
-        for (situation, [loads, running, joined, stopped], expected) in [
+        // The scheduler has version 2.
+        for (situation, markers, expected) in [
             ("a deployment is complete", ["21", "2", "2", "1"], ["1", ""]),
             ("its old hosts were killed", ["21", "2", "21", ""], ["1", ""]),
             ("it is under way", ["21", "21", "21", "1"], ["", ""]),
@@ -132,18 +200,8 @@ mod tests {
             ("it has recorded nothing", ["32", "2", "2", ""], ["", ""]),
             ("the store has lost the scheduler's load", ["1", "2", "2", "1"], ["", ""]),
         ] {
-            let load = |version: char| Load { version: version.into(), ..Load::default() };
-            let heartbeat = |version: char| Heartbeat { version: version.into(), ..Heartbeat::default() };
-            let stop =
-                |version: char| Stop { key: String::new(), version: version.into(), age: WITHDRAWN_AFTER };
-            let versions = Versions {
-                loads: loads.chars().map(load).collect(),
-                heartbeats: running.chars().map(heartbeat).collect(),
-                joins: joined.chars().map(|version| Join::of_unknown(&version.to_string())).collect(),
-                stops: stopped.chars().map(stop).collect(),
-            };
+            let versions = versions(markers, WITHDRAWN_AFTER);
             let judged = judge(&versions, "2", true);
-            let digits = |loads: Vec<Load>| loads.into_iter().map(|load| load.version).collect::<String>();
             assert_eq!([judged.replaced, judged.withdrawn].map(digits), expected, "{situation}");
             assert!(judge(&versions, "2", false).withdrawn.is_empty(), "{situation}");
         }
