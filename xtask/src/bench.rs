@@ -1,6 +1,5 @@
 //! `cargo xtask bench`: benchmarks Leasehold and other libraries, and writes `testing/bench`.
 
-use std::path::Path;
 use std::process::Command;
 
 use crate::Result;
@@ -14,7 +13,7 @@ const PACKAGES: &str = "leasehold-bench leasehold-cli leasehold-java leasehold-n
 /// Benchmarks each implementation in turn. Run it on an otherwise idle machine
 ///
 /// The peers need Go, npm, a JDK and Maven. If `BENCH_BASELINE` is the path of `leasehold-bench` in another
-/// checkout, that build is also measured, with its own command and packages.
+/// checkout, that build is also measured, with its own command and packages, and no page is written.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Measures only these parts, or groups such as `trips`; writes no page without --publish
@@ -42,13 +41,12 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         tools.add_to_path(&mut command)?;
         command.args(["--rounds", &args.rounds.to_string(), "--millis", &args.millis.to_string()]);
         command.args(["--jvm-warm-up", &args.jvm_warm_up.to_string()]);
-        if args.only.is_empty() || args.publish {
+        if std::env::var_os("BENCH_BASELINE").is_some() {
+            job.log("the page will not be written, because it has no comparison with a baseline")?;
+        } else if args.only.is_empty() || args.publish {
             // No figure depends on the seed.
             let about: Vec<_> = job.conditions.split(", ").filter(|it| !it.starts_with("seed ")).collect();
-            let mut about = format!("{}, `release` profile", about.join(", "));
-            if let Some(baseline) = std::env::var_os("BENCH_BASELINE") {
-                about = format!("{about}, with {} as the baseline", commit_of(&job.root().join(baseline))?);
-            }
+            let about = format!("{}, `release` profile", about.join(", "));
             command.args(["--out", SPEED, "--about", &about]);
         }
         if !args.only.is_empty() {
@@ -57,15 +55,4 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         job.run(&mut command)
     };
     run_job("bench", "The speed of Leasehold and other libraries", (None, None, &args.only), work)
-}
-
-/// Returns the commit of the checkout that contains a program.
-fn commit_of(program: &Path) -> Result<String> {
-    let mut git = Command::new("git");
-    git.arg("-C").arg(program.with_file_name(""));
-    let output = git.args(["describe", "--always", "--dirty= and changes"]).output()?;
-    if !output.status.success() {
-        return Err("the page must name the baseline's commit; build it in a `git worktree`".into());
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
