@@ -66,10 +66,15 @@ pub(super) fn book(session: &mut Session<'_>) -> Result<()> {
 }
 
 pub(super) fn clippy(session: &mut Session<'_>) -> Result<()> {
-    let clippy =
-        CommandLine::cargo("clippy --workspace --all-targets --all-features --keep-going -- -D warnings");
+    let everything = "--workspace --all-targets --all-features";
+    // The README's first command builds this, and shows its warnings to every new user.
+    let quick_start = "--package leasehold-cli --no-default-features --features sqlite";
     let portable = session.context.portable.then_some("--cfg=leasehold_portable");
-    session.run_checked(&clippy.args(portable)).map(drop)
+    for selection in [everything, quick_start] {
+        let clippy = CommandLine::cargo(&format!("clippy {selection} --keep-going -- -D warnings"));
+        session.run_checked(&clippy.args(portable))?;
+    }
+    Ok(())
 }
 
 pub(super) fn advisories(session: &mut Session<'_>) -> Result<()> {

@@ -29,11 +29,12 @@ struct Column<'a> {
 }
 
 /// Formats a table without trailing spaces. Returns an empty string if there are no rows.
+#[cfg(any(feature = "top", test))]
 pub(crate) fn columns<const N: usize>(header: [&str; N], rows: Vec<[String; N]>) -> String {
     within(usize::MAX, header, rows, &[])
 }
 
-/// Like [`columns`], but takes as many of `steps` as the terminal's width needs. A pipe or a file gets the whole table.
+/// Formats a table, with as many of `steps` as the terminal's width needs. A pipe or a file gets the whole table.
 pub(crate) fn fitted<const N: usize>(header: [&str; N], rows: Vec<[String; N]>, steps: &[Shrink]) -> String {
     match rustix::termios::tcgetwinsize(std::io::stdout()) {
         Ok(size) if size.ws_col > 0 => within(size.ws_col.into(), header, rows, steps),
