@@ -287,6 +287,12 @@ impl Client {
         self.send(Command::Call(Box::new(work)))
     }
 
+    /// Runs a task that uses this client, on the engine's thread. Closing and process exit wait for it. A client that is
+    /// already closed drops it.
+    pub(crate) fn in_background(&self, task: impl Future<Output = ()> + Send + 'static) {
+        drop(self.call(move |engine| engine.spawn_with_commands(task)));
+    }
+
     fn handle(&self) -> Result<&Handle> {
         self.check_fork()?;
         self.handle.get().map_or_else(|| self.start(), Ok)

@@ -20,8 +20,8 @@ const MAX_RECORD_WAIT: Duration = Duration::from_secs(30);
 impl Leasehold {
     /// Closes the store and stops the background thread.
     ///
-    /// Waits first for the store to acknowledge pending releases, for up to the client's timeout (at least 1
-    /// s). Leases that are still held are no longer renewed: they become endangered immediately and are lost
+    /// Waits first for pending releases, and for the records of runs that have ended, for up to the client's timeout (at
+    /// least 1 s). Leases that are still held are no longer renewed: they become endangered immediately and are lost
     /// when they expire. Every later request fails. To let running work finish, drop the client instead: each
     /// lease and job keeps it open.
     ///

@@ -153,6 +153,12 @@ impl Engine {
         self.spawn(task.map(|()| drop(tracked)));
     }
 
+    /// Like [`spawn_until_exit`](Self::spawn_until_exit), for a task that sends commands to this engine.
+    pub(crate) fn spawn_with_commands(self: &Rc<Self>, task: impl Future<Output = ()> + 'static) {
+        let tracked = self.cleanup.track_with_commands();
+        self.spawn(task.map(|()| drop(tracked)));
+    }
+
     /// Ends a lease for this reason, and notifies its holder, the observers and its local queue.
     pub(super) fn lose(&self, key: Key, reason: LostReason) {
         let Some((lease, occupied)) = self.watchdog.mark_lost(key) else { return };

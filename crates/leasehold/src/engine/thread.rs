@@ -133,6 +133,7 @@ async fn run(
         }
         command.execute(&engine);
     }
+    let timeout = shutdown::finish_background_work(&engine, &mut commands, timeout).await;
     // Later commands fail with "the client was closed" when their reply senders are dropped.
     commands.close();
     while let Ok(command) = commands.try_recv() {

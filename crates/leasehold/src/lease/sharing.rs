@@ -123,9 +123,7 @@ impl Drop for Announcement {
     fn drop(&mut self) {
         let Some(sharer) = self.0.take() else { return };
         let client = sharer.markers.client.client.clone();
-        drop(
-            client.call(move |engine| engine.spawn_until_exit(async move { drop(sharer.withdraw().await) })),
-        );
+        client.in_background(async move { drop(sharer.withdraw().await) });
     }
 }
 

@@ -63,6 +63,8 @@ struct Progress {
     all: Cell<usize>,
     /// How much of the work process exit waits for too.
     until_exit: Cell<usize>,
+    /// How much of it still sends commands to the engine.
+    with_commands: Cell<usize>,
     done: Notify,
 }
 
@@ -71,12 +73,14 @@ struct Progress {
 pub(crate) struct Tracked {
     progress: Rc<Progress>,
     until_exit: bool,
+    with_commands: bool,
 }
 
 impl Drop for Tracked {
     fn drop(&mut self) {
         self.progress.all.update(|count| count - 1);
         self.progress.until_exit.update(|count| count - usize::from(self.until_exit));
+        self.progress.with_commands.update(|count| count - usize::from(self.with_commands));
         self.progress.done.notify_waiters();
     }
 }
@@ -103,7 +107,7 @@ impl CleanupTracker {
     /// Makes closing wait.
     pub(crate) fn track(&self) -> Tracked {
         self.progress.all.update(|count| count + 1);
-        Tracked { progress: self.progress.clone(), until_exit: false }
+        Tracked { progress: self.progress.clone(), until_exit: false, with_commands: false }
     }
 
     /// Makes closing and process exit wait.
@@ -111,6 +115,14 @@ impl CleanupTracker {
         let mut tracked = self.track();
         self.progress.until_exit.update(|count| count + 1);
         tracked.until_exit = true;
+        tracked
+    }
+
+    /// Like [`track_until_exit`](Self::track_until_exit), and keeps a closing engine open for the work's commands.
+    pub(crate) fn track_with_commands(&self) -> Tracked {
+        let mut tracked = self.track_until_exit();
+        self.progress.with_commands.update(|count| count + 1);
+        tracked.with_commands = true;
         tracked
     }
 
@@ -133,6 +145,16 @@ impl CleanupTracker {
     /// Waits until no release is in progress.
     pub(crate) async fn releases_done(&self) {
         self.until(|| self.progress.until_exit.get() == 0).await;
+    }
+
+    /// Returns whether work is in progress that sends commands to the engine.
+    pub(crate) fn expects_commands(&self) -> bool {
+        self.progress.with_commands.get() > 0
+    }
+
+    /// Waits until no such work is left.
+    pub(crate) async fn commands_done(&self) {
+        self.until(|| !self.expects_commands()).await;
     }
 
     /// Returns whether the store has yet to acknowledge a release of this lock.

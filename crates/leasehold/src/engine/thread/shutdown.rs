@@ -2,11 +2,15 @@
 //! are no longer renewed, so their holders are warned, and notified when they expire.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::select;
 use leasehold_core::{LostReason, Op, Result, fault};
+use tokio::sync::mpsc::UnboundedReceiver;
 
+use super::command::Command;
 use crate::engine::context::Engine;
 use crate::engine::context::watchdog::Key;
 use crate::engine::errors;
@@ -47,6 +51,31 @@ pub(crate) fn let_expire(engine: &Engine, lease: &LeaseInner) {
 /// Makes a lease count as expired now. The store keeps it until it is released, or its TTL ends.
 pub(crate) fn expire_now(engine: &Engine, lease: &LeaseInner) {
     engine.lose(Key::of(lease), LostReason::Expired);
+}
+
+/// Goes on executing commands while background work needs them, such as a run that is being recorded. Returns what is left
+/// of `timeout`.
+pub(super) async fn finish_background_work(
+    engine: &Rc<Engine>,
+    commands: &mut UnboundedReceiver<Command>,
+    timeout: Duration,
+) -> Duration {
+    if !engine.cleanup.expects_commands() {
+        return timeout;
+    }
+    let clock = &engine.clock;
+    let began = clock.now();
+    let finish = pin!(async {
+        stop_acquiring(engine).await;
+        engine.cleanup.commands_done().await;
+    });
+    let serve = pin!(async {
+        while let Some(command) = commands.recv().await {
+            command.execute(engine);
+        }
+    });
+    clock.within(timeout.max(MIN_CLEANUP), select(finish, serve)).await;
+    timeout.saturating_sub(clock.now().since(began))
 }
 
 /// Withdraws all waiters, waits up to `timeout` for releases to be acknowledged, and closes the store.

@@ -371,6 +371,6 @@ impl<C: Claimant> Drop for Unconfirmed<'_, C> {
             drop(lease);
         };
         // A closed client has released the lease.
-        drop(self.client.client.call(move |engine| engine.spawn_until_exit(withdraw)));
+        self.client.client.in_background(withdraw);
     }
 }

@@ -142,22 +142,26 @@ impl Running {
                 client.client.sleep(LIMIT_GRACE).await.ok().map(|()| end)
             };
             if let Some(Some(end)) = working.run_until_cancelled(overrun).await {
-                let text = record::text_of_end(started.spec(), &end, None, false);
-                write_record(run.name(), started.record(client, text, None)).await;
+                // If the work ends now, its caller leaves the record to this task, and may close the client.
+                run.in_background(run.clone().record_at_limit(end));
             }
         };
         // A closed client has released the leases.
         drop(self.client.client.call(move |engine| drop(engine.spawn(watch))));
     }
 
-    /// Runs `task` where the process's exit waits for it. A closed client records nothing.
+    async fn record_at_limit(self, end: RunEnd) {
+        let text = record::text_of_end(self.started.spec(), &end, None, false);
+        write_record(self.name(), self.started.record(&self.client, text, None)).await;
+    }
+
+    /// Runs `task` in the background, and counts the run as unfinished until then.
     fn in_background(&self, task: impl Future<Output = ()> + Send + 'static) {
         let run = self.clone();
-        let task = async move {
+        self.client.client.in_background(async move {
             task.await;
             drop(run);
-        };
-        drop(self.client.client.call(move |engine| engine.spawn_until_exit(task)));
+        });
     }
 
     /// Keeps the leases until the marker, or the ending of the attempt, is stored.

@@ -126,6 +126,42 @@ async fn work_that_cannot_be_interrupted_has_failed_at_its_limit() {
     assert_eq!(runs(&sim).await, ["at_most"]);
 }
 
+/// Holds the store's requests for two seconds.
+async fn stall(store: &FaultStore) {
+    store.cut();
+    sleep(2 * SECOND).await;
+    store.heal();
+}
+
+/// Five seconds after the limit, the run is recorded without waiting for its work. Here that ends just before, or just after.
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn closing_waits_for_the_record_of_a_run_past_its_limit() {
+    for rest in [500, 1500].map(Duration::from_millis) {
+        let (store, client) = client_with_ledger_faults();
+        let options = Options { at_most: Some(5 * SECOND), ..Options::default() };
+        let job = Description::new("report".to_owned(), Rules::All, options).unwrap();
+        let ControlFlow::Continue(run) = job.begin(&client).await.unwrap() else { panic!("skipped") };
+        sleep(9 * SECOND).await;
+        let program = async {
+            sleep(rest).await;
+            assert!(matches!(run.finish(Ending::default()).await, Err(Error::Lost(_))));
+            client.close().await.unwrap();
+            runs_in(&store).await
+        };
+        assert_eq!(join(stall(&store), program).await.1, ["at_most"], "after 9 s and {rest:?}");
+    }
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn closing_waits_for_the_record_of_a_cancelled_run() {
+    let (store, client) = client_with_ledger_faults();
+    let job = client.job("report").period("daily").standby(HOUR);
+    let hangs = job.run(async |_| std::future::pending::<Result<(), ()>>().await);
+    assert!(tokio::time::timeout(SECOND, hangs).await.is_err());
+    join(stall(&store), client.close()).await.1.unwrap();
+    assert_eq!(runs_in(&store).await, ["failed"]);
+}
+
 #[tokio::test]
 async fn a_broken_host_leaves_the_retry_to_a_healthy_one_and_retries_alone() {
     for (hosts, expected) in [(&["broken", "b"][..], &["broken", "b"][..]), (&["broken"], &["broken"; 3])] {
