@@ -38,7 +38,8 @@ def a_triggered_firing_runs_again(scene: Scene) -> object:
     scene.cli("trigger", scene.name, "--again")
     attempt = scheduler.await_run()
     scheduler.end()
-    until(lambda: len(scene.history()) > 1)
+    # A run is in the history while it holds the lock, and again once its record has followed the release.
+    until(lambda: scene.history()[1:] not in ([], ["running"]))
     return attempt == (1, firing), scene.history()
 
 
@@ -50,7 +51,7 @@ def a_lone_scheduler_does_not_repeat_a_success_in_a_long_outage(scene: Scene) ->
     scene.begin_outage(LONG_OUTAGE)
     scheduler.end()
     time.sleep(LONG_OUTAGE)
-    until(lambda: scene.history())
+    until(lambda: scene.history() not in ([], ["running"]))
     return scheduler.stop_when_idle(), scene.history()
 
 
