@@ -181,9 +181,12 @@ async fn c03_no_new_claim_overtakes_a_long_waiter(ctx: &Context) -> Check {
     let name = name("line")?;
     let holder = ctx.claim(&name);
     let waiter = ctx.claim(&name);
+    let began = ctx.clock().now();
     ctx.one.granted(&holder).await?;
     ctx.one.waits(&waiter).await?;
-    ctx.advance_refreshing(2 * LONG_WAIT, &ctx.one, &[&waiter]).await?;
+    // A client may date the entry by an estimate of the store's time, which is late by up to the duration of a request.
+    let lateness = ctx.clock().now().since(began);
+    ctx.advance_refreshing(2 * LONG_WAIT + lateness, &ctx.one, &[&waiter]).await?;
     ctx.one.release_held(&holder).await?;
     ctx.two.waits(&ctx.attempt(&name)).await?;
     ctx.two.waits(&ctx.claim(&name)).await?;

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_adapter::{Adapter, Timing};
-use leasehold_core::{Claim, Clock, LockName, Renew, Renewal, Store as _};
+use leasehold_core::{
+    Claim, Clock, LONG_WAIT, LockName, QueuePolicy, ReleaseMode, Renew, Renewal, State, Store as _,
+};
 use tokio::time::Instant;
 
 use super::flawed::Flawed;
-use super::{SECOND, claim, granted, name};
+use super::{SECOND, claim, granted, name, state};
 
 pub(super) fn client(database: &Flawed) -> Adapter<Flawed> {
     let start = Instant::now();
@@ -136,4 +138,25 @@ async fn a_repeat_renews_a_lease_only_once_it_may_have_ended() {
     assert_eq!(granted(&client, &held).await.ttl, SECOND / 2);
     tokio::time::sleep(SECOND * 3 / 4).await;
     assert_eq!(granted(&client, &held).await, first);
+}
+
+/// The waiter joins with a guess, whose time is late by as long as the holder's request took to arrive.
+#[tokio::test(start_paused = true)]
+async fn a_slow_request_postpones_a_waiters_priority_by_its_own_duration() {
+    let delay = SECOND / 2;
+    for (waited, is_overtaken) in [(2 * LONG_WAIT, true), (delay + LONG_WAIT, false)] {
+        let mut database = Flawed::new(Timing::StoreClock);
+        let start = Instant::now();
+        database.map.clock = Clock::kept(move || start.elapsed());
+        let client = database.client();
+        let holder = claim();
+        database.flaws.lock().unwrap().write_delay = delay;
+        granted(&client, &holder).await;
+        database.flaws.lock().unwrap().write_delay = Duration::ZERO;
+        client.claim(&Claim { turn: QueuePolicy::Any, ..claim() }).await.unwrap();
+        tokio::time::sleep(waited).await;
+        client.release(&name(), holder.id, ReleaseMode::Open).await.unwrap();
+        let newcomer = state(&database.client()).await;
+        assert_eq!(matches!(newcomer, State::Granted(_)), is_overtaken, "after {waited:?}: {newcomer:?}");
+    }
 }
