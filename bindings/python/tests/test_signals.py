@@ -176,8 +176,9 @@ async def test_after_a_signal_at_any_point_the_next_payment_commits(way, form, f
         await reconnect_if_closed(way)
         await call(way, client, f"next:{number}", booking(-1 - number), db=way.db)
         assert way.server.sql(f"SELECT count(*) FROM effects WHERE id = {-1 - number}") == [(1,)], place
+        booked = way.server.sql(f"SELECT count(*) FROM effects WHERE id = {number}")
+        assert not fails or booked == [(0,)], place
         if form in (call, lock_in_call):
-            booked = way.server.sql(f"SELECT count(*) FROM effects WHERE id = {number}")
             assert way.server.sql(f"SELECT count(*) FROM leasehold_done WHERE name = 'first:{number}'") == booked, place
 
     await each_point(way, client, use, check)

@@ -192,9 +192,14 @@ class Django(BlockingLink):
             raise lost_connection()
 
     def _undo(self) -> None:
-        if (atomic := self._atomic) is not None:
-            self._atomic = None
-            atomic.__exit__(Exception, None, None)
+        if (atomic := self._atomic) is None:
+            return
+        if not self.is_joined and (raw := self._connection.connection) is not None:
+            # If a signal interrupts `atomic` before its rollback, it still turns on autocommit, which commits.
+            with contextlib.suppress(self._connection.Database.Error):
+                raw.rollback()
+        self._atomic = None
+        atomic.__exit__(Exception, None, None)
 
     def discard(self) -> None:
         self._connection.close()
