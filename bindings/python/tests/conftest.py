@@ -6,6 +6,7 @@ import subprocess
 import sys
 import tempfile
 import textwrap
+import traceback
 import uuid
 
 import pytest
@@ -13,6 +14,7 @@ from support import TIMEOUT
 from support import until as until
 
 import leasehold
+from leasehold import _process
 
 # In seconds: a TTL or time limit that a test waits out, and that a stall of a busy machine does not reach.
 SHORT = 5
@@ -30,6 +32,19 @@ def isolated(tmp_path, monkeypatch):
 @pytest.fixture(autouse=True)
 def repeat_warnings():
     leasehold._native.forget_warnings()
+
+
+@pytest.fixture(autouse=True)
+def own_log_records():
+    """A thread logs the engine's records. On a busy machine, it could do so during the next test."""
+    yield
+    _process._deliver()
+    until(lambda: not is_delivering())
+
+
+def is_delivering():
+    frames = [frame for top in sys._current_frames().values() for frame, _ in traceback.walk_stack(top)]
+    return any(frame.f_code is _process._deliver.__code__ for frame in frames)
 
 
 @pytest.fixture
