@@ -61,6 +61,7 @@ struct Shared {
     hashes: Mutex<HashMap<Vec<u8>, Vec<u8>>>,
     /// What runs the scripts, if the server does not.
     interpreter: Option<Mutex<Interpreter>>,
+    script_lock: Arc<Mutex<()>>,
     has_split_keys: AtomicBool,
     stopped: AtomicBool,
 }
@@ -83,6 +84,7 @@ impl RedisProxy {
             shards,
             hashes,
             interpreter,
+            script_lock: Arc::default(),
             has_split_keys: false.into(),
             stopped: false.into(),
         }));
@@ -106,6 +108,12 @@ impl RedisProxy {
     /// Sets whether scripts with several keys are refused, as they are while a slot migrates.
     pub fn split_keys(&self, are_split: bool) {
         self.0.has_split_keys.store(are_split, Ordering::SeqCst);
+    }
+
+    /// Returns the lock that is held while a script runs in Lua 5.4.
+    #[must_use]
+    pub fn script_lock(&self) -> Arc<Mutex<()>> {
+        self.0.script_lock.clone()
     }
 
     /// Returns the source of each script that has run in Lua 5.4.
@@ -150,7 +158,9 @@ impl Shared {
             }
             let shard = &mut shards[keys_of(&words).first().map_or(0, |key| self.shard_of(key))];
             if let Some(lua) = self.interpreter.as_ref().filter(|_| words[0].starts_with(b"EVAL")) {
+                let running = self.script_lock.lock().ignore_poison();
                 let reply = lua.lock().ignore_poison().run(&words, shard)?;
+                drop(running);
                 client.write_all(&reply)?;
                 continue;
             }

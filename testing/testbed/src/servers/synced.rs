@@ -1,11 +1,12 @@
 //! A store wrapper that sets the servers' fake clocks to the test clock before each request.
 
 use std::any::Any;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
     Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Grant, Ledger, LockName, Marker,
     MarkerKind, MarkerOutcome, Op, Record, RecordId, Release, Result, ServerTime, Store, Sweeper, Swept,
@@ -22,6 +23,8 @@ pub struct Synced {
     clock: Clock,
     apart: bool,
     in_flight: InFlight,
+    /// Held while the clocks are set.
+    step_lock: Arc<Mutex<()>>,
     _guard: Arc<dyn Any + Send + Sync>,
 }
 
@@ -76,6 +79,7 @@ impl Synced {
             clock: clock.clone(),
             apart: false,
             in_flight: InFlight::default(),
+            step_lock: Arc::default(),
             _guard: guard,
         }
     }
@@ -92,7 +96,14 @@ impl Synced {
         Self { apart: true, ..self }
     }
 
+    /// Sets the clocks only while nobody else holds `step_lock`.
+    #[must_use]
+    pub fn stepping_under(self, step_lock: Arc<Mutex<()>>) -> Self {
+        Self { step_lock, ..self }
+    }
+
     fn sync(&self) {
+        let _stepping = self.step_lock.lock().ignore_poison();
         // Servers have microsecond resolution, unlike the model's nanoseconds.
         let micros = self.clock.wall_micros();
         #[expect(clippy::unwrap_used, reason = "the test cannot continue without its clock")]

@@ -12,6 +12,10 @@ use super::setup::Setup;
 /// Opens the store on this server or cluster.
 pub(crate) fn synced(host: &Arc<Host>, setup: Setup, clock: &Clock) -> Synced {
     let store = RedisStore::open_with(&host.url(setup).parse().unwrap(), clock.clone()).unwrap();
-    let synced = Synced::new(Arc::new(store), host.clocks().unwrap(), clock, host.clone());
+    let mut synced = Synced::new(Arc::new(store), host.clocks().unwrap(), clock, host.clone());
+    if let Host::Proxied(_, proxy) = &**host {
+        // The proxy sends a script's commands one by one, but on a real server no key expires during a script.
+        synced = synced.stepping_under(proxy.script_lock());
+    }
     if setup.spreads_locks() { synced.without_batches() } else { synced }
 }
