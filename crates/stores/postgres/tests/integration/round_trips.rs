@@ -2,7 +2,7 @@
 #![cfg_attr(xtask, tier(default))]
 
 use leasehold_conformance::direct::{claim, count_queue_requests, end, granted, renewed};
-use leasehold_core::{Clock, LockMode, Store as _, WAITER_TTL};
+use leasehold_core::{Clock, LockMode, Store as _};
 use leasehold_postgres::PostgresStore;
 use leasehold_sql::{Connection as _, Database as _};
 use leasehold_testbed::servers::pgbouncer::{self, PgBouncer};
@@ -21,8 +21,8 @@ async fn assert_two_claims_each(mode: LockMode) {
     let requests =
         count_queue_requests([&stores[0], &stores[1]], WAITERS, mode, || {}).await.turns.into_inner();
     println!("{requests} claims for {WAITERS} tenures of {mode}");
-    // On a busy machine each waiter may lose its position once per `WAITER_TTL`, and then asks again.
-    let lapses = Clock::system().now().since(began).div_duration_f64(WAITER_TTL) as usize;
+    // If commits are slow, the lock's gate may turn each waiter away once a second, and it then asks again.
+    let lapses = Clock::system().now().since(began).as_secs() as usize;
     assert!(
         requests <= (2 + lapses) * WAITERS + WAITERS / 8,
         "{requests} claims for {WAITERS} tenures of {mode}"
