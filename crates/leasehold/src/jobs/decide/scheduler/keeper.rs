@@ -9,6 +9,7 @@
 //!                    Recording -> StoringLoad -> Rereading -> ReadingReplaced      if the store lacks the load
 //! Ending -> Announcing -> RemovingLoads -> FindingLeft -> Idle
 //!                                          FindingLeft -> AnnouncingLast -> SigningOff      once nothing is left to do
+//! Idle -> StoringLoadLast -> AnnouncingLast      at a stop that comes before the load was stored
 //! ```
 
 pub(crate) mod departures;
@@ -69,6 +70,8 @@ pub(crate) enum State {
     FindingLeft,
     /// The keeper logs that the store has refused a request.
     Warning,
+    /// The keeper is stopping, and stores a load that no round has stored. Its lines may have registered their jobs already.
+    StoringLoadLast,
     /// The keeper is stopping, and sends the notices that a cancelled or failed round has left unsent.
     AnnouncingLast,
     /// The keeper tells the other schedulers that it no longer runs.
@@ -86,6 +89,7 @@ pub(crate) fn step(state: State, event: Event, now: BootTime, memory: &mut Memor
             begin_round(memory)
         }
         (State::Idle, Event::Done) => begin_round(memory),
+        (State::Idle, Event::Stop) if memory.load.has_unstored_lines() => store_load_and_stop(memory),
         (State::Idle, Event::Stop) => stop(memory),
 
         (State::Beating { earlier }, Event::Versions(versions)) => {
@@ -138,6 +142,7 @@ pub(crate) fn step(state: State, event: Event, now: BootTime, memory: &mut Memor
         }
         (State::Warning, Event::Done) => end_round(memory),
 
+        (State::StoringLoadLast, Event::Done | Event::Failed(_)) => stop(memory),
         (State::AnnouncingLast, Event::Done) => {
             memory.removals.unannounced.clear();
             sign_off(memory)
@@ -257,6 +262,14 @@ fn end_round(memory: &Memory) -> Transition {
         return (State::Idle, Action::Sleep(HEARTBEAT_INTERVAL));
     }
     stop(memory)
+}
+
+/// Other schedulers can end or retire only the lines of a stored load.
+fn store_load_and_stop(memory: &mut Memory) -> Transition {
+    let load = &memory.load;
+    memory.joined.insert(load.version.clone());
+    let store = Action::StoreLoad { id: load.id.clone(), lines: load.lines.clone(), ago: Duration::ZERO };
+    (State::StoringLoadLast, store)
 }
 
 fn stop(memory: &Memory) -> Transition {

@@ -34,6 +34,11 @@ impl OwnLoad {
         self.is_named && (!self.lines.is_empty() || !self.commented_out.is_empty())
     }
 
+    /// Returns whether it has lines that the store must know, and may not know yet.
+    pub(super) fn has_unstored_lines(&self) -> bool {
+        self.is_named && !self.lines.is_empty() && self.stored_at.is_none()
+    }
+
     pub(super) fn has_job(&self, job: &str) -> bool {
         self.lines.iter().any(|line| line.job == job)
     }

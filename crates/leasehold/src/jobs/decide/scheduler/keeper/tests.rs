@@ -417,6 +417,20 @@ fn a_reload_is_a_clean_stop_of_the_former_version() {
 }
 
 #[test]
+fn a_canary_that_stops_during_its_first_round_is_withdrawn_too() {
+    let cancellations: [fn(&Action) -> bool; 2] =
+        [|action| matches!(action, Action::Beat(_)), |action| matches!(action, Action::StoreLoad { .. })];
+    for is_cancelled in cancellations {
+        let log = after_canaries(|store| {
+            let mut host = Host::new("a", true, "app:x app:y");
+            host.drive(Event::Start, store, is_cancelled);
+            assert_eq!(host.stop(store), ["store the load of 0s ago", "finish"]);
+        });
+        assert_eq!(log[0], "retire app:y: CanaryWithdrawn");
+    }
+}
+
+#[test]
 fn a_loop_of_crashes_or_restarts_leaves_few_markers_and_its_deaths_count() {
     let store = &mut Store::default();
     let mut old = Host::started("old", "app:x", store);
