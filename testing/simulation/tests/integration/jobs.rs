@@ -52,6 +52,20 @@ fn a_host_that_has_failed_leaves_the_retry_to_another_after_a_pause() {
     assert!(text.contains("RetryAfterPause: 1"), "{text}");
 }
 
+#[test]
+fn a_version_that_stops_just_after_its_reload_is_still_replaced() {
+    let (output, text) = run(&["--jobs", "--operators", "--replay", "18991"]);
+    assert!(output.status.success(), "{text}");
+    assert!(text.contains("18:00:04.898Z scheduler 0 ends: Stopped"), "{text}");
+}
+
+#[test]
+fn a_killed_firing_stays_failed_while_a_later_one_is_stopped() {
+    let (output, text) = run(&["--jobs", "--operators", "--replay", "18940"]);
+    assert!(output.status.success(), "{text}");
+    assert!(text.contains(r#"05:03:33.476Z list: {"app:task0-0": Fine, "task1": Failed}"#), "{text}");
+}
+
 /// Runs one scenario of each incident. The part `alert-simulation` runs 500.
 #[test]
 #[cfg_attr(xtask, heavy)]

@@ -1,10 +1,11 @@
 //! Checks which jobs the list has, and its alerts.
 
 use super::firings::{Firing, GRACE};
-use super::job::{Job, MOMENT};
+use super::job::{HEARTBEAT, Job, MOMENT};
 use super::retirements::{is_retired_by_all, may_be_retired, must_be_missed, must_be_retired};
 use crate::jobs::check::stops::ALERTING_STOP;
-use crate::jobs::deployments::journal::{Ending, Health, Listing, Run};
+use crate::jobs::deployments::crontab::is_generated;
+use crate::jobs::deployments::journal::{Ending, Health, Listing, Load, Run};
 use crate::jobs::deployments::plan::SECOND;
 
 /// How long a scheduler may take to list a job that another has retired just as it was loaded.
@@ -44,7 +45,10 @@ pub(super) fn check(job: &Job<'_>, listing: &Listing) -> Result<(), &'static str
         }
         // The checks of the firings decide whether such work had to be resumed.
         let has_failed = |run: &&Run| run.to + GRACE < at || is_superseded_after_kill(job, run, at);
-        let is_true = health == Health::Failed && undone.last().is_some_and(has_failed);
+        let is_last_of_firing =
+            |run: &&Run| !undone.iter().any(|later| later.firing == run.firing && later.from > run.from);
+        let is_true =
+            health == Health::Failed && undone.iter().any(|run| is_last_of_firing(run) && has_failed(run));
         return if is_true { Ok(()) } else { Err("it has an alert, although no work is missing") };
     }
     if is_retired_by_all(job) && may_be_retired(job, at) {
@@ -111,6 +115,14 @@ fn was_unattended(job: &Job<'_>, at: i64) -> bool {
     attending.retain(|load| is_retired_by_all(job) || job.line(load.version).is_some());
     attending.iter().any(|last| {
         let until = last.to + GRACE - MOMENT;
-        (since..at).contains(&until) && !attending.iter().any(|load| load.overlaps(last.to + 1, until))
+        let attends = |load: &&Load| load.overlaps(last.to + 1, until) && has_acted_by(job, load, until);
+        (since..at).contains(&until) && !attending.iter().any(attends)
     })
+}
+
+/// Returns whether a load has scheduled or retired the job by `time`. A written name is retired only in the second round.
+fn has_acted_by(job: &Job<'_>, load: &Load, time: i64) -> bool {
+    job.line(load.version).is_some()
+        || is_generated(job.name)
+        || load.from + HEARTBEAT < job.journal.up_until(load.process).min(time)
 }

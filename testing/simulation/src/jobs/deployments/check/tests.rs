@@ -252,6 +252,15 @@ fn a_scheduled_job_must_stay_listed_without_an_alert() {
 }
 
 #[test]
+fn a_named_line_has_missed_its_firing_if_the_grace_ends_before_its_review() {
+    let named = Line { form: Form::Named, ..OLD };
+    let removed_at = |line, time| Case::of(&[line]).restart(-1, time, &[]).listed(61, Some(Health::Missed));
+    removed_at(named, 55).assert_passes();
+    removed_at(named, 45).assert_breaks("after its removal");
+    removed_at(OLD, 55).assert_breaks("after its removal");
+}
+
+#[test]
 fn a_rollback_after_the_grace_has_missed_the_firing() {
     let rolled_back_at = |time| Case::of(&[OLD]).restart(-5, 5, &[MOVED]).restart(time - 5, time, &[OLD]);
     rolled_back_at(70).listed(80, Some(Health::Missed)).assert_passes();
