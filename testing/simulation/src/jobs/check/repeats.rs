@@ -20,14 +20,21 @@ pub(super) struct Success<'a> {
 }
 
 impl Success<'_> {
-    /// Returns whether the process `next`, which has watched the period since `watches_from`, may start it again.
-    pub(super) fn may_be_repeated_by(&self, next: usize, watches_from: i64) -> bool {
+    /// Returns whether the process `next`, which has watched the period since `watches_from`, may start it again
+    /// at `starts_at`.
+    pub(super) fn may_be_repeated_by(&self, next: usize, watches_from: i64, starts_at: i64) -> bool {
+        // An idempotent call goes on after the loss of its lease, so another caller may start before it succeeds.
+        if self.run.lost_at.is_some_and(|lost_at| (lost_at..self.run.to).contains(&starts_at)) {
+            return next != self.process;
+        }
         let process = &self.log.processes[self.process];
         // Follow the outages from the end of the work to the first time at which the marker could be written.
+        // An outage that begins after the repeat has no bearing on it.
         let mut up_at = self.run.to;
         let mut is_for_all = true;
-        let blocks =
-            |outage: &Outage, time| outage.to > time && outage.hits(self.process, time, time + PROMPT);
+        let blocks = |outage: &Outage, time| {
+            outage.from < starts_at && outage.to > time && outage.hits(self.process, time, time + PROMPT)
+        };
         while let Some(outage) = self.log.outages.iter().find(|outage| blocks(outage, up_at)) {
             up_at = outage.to;
             is_for_all &= outage.only.is_none();

@@ -62,13 +62,13 @@ impl Firing<'_> {
         process.called_at - self.time.start
     }
 
-    /// Returns whether a run has succeeded, and the scheduler `next` must not repeat it.
-    fn forbids_repeat(&self, (process, run): (&Process, &Run), next: &Process) -> bool {
+    /// Returns whether a run has succeeded, and the scheduler `next` must not repeat it at `starts_at`.
+    fn forbids_repeat(&self, (process, run): (&Process, &Run), next: &Process, starts_at: i64) -> bool {
         let id = |wanted| self.log.processes.iter().take_while(|other| !std::ptr::eq(*other, wanted)).count();
         let standby = self.time.end - self.time.start;
         let success = Success { log: self.log, process: id(process), run, ttl: self.plan.ttl, standby };
         run.ending == Ending::Succeeded
-            && !success.may_be_repeated_by(id(next), next.called_at.max(self.time.start))
+            && !success.may_be_repeated_by(id(next), next.called_at.max(self.time.start), starts_at)
     }
 
     fn check_starts(&self) -> Result<(), &'static str> {
@@ -92,7 +92,7 @@ impl Firing<'_> {
             let limit = if is_known { self.line.catch_up.max(MINUTE) } else { MINUTE };
             if run.from < self.time.start {
                 return Err("it has started early");
-            } else if earlier.iter().any(|success| self.forbids_repeat(*success, process)) {
+            } else if earlier.iter().any(|success| self.forbids_repeat(*success, process, run.from)) {
                 return Err("it has started again after its success");
             } else if failures > self.line.retries as usize {
                 return Err("it has started again with no retry left");

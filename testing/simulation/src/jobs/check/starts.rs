@@ -35,10 +35,10 @@ fn check_repeat(work: &Work<'_>, earlier: &[Start<'_>], start: Start<'_>) -> Res
     }
 }
 
-fn may_repeat(work: &Work<'_>, (call, run): Start<'_>, (next, _): Start<'_>) -> bool {
+fn may_repeat(work: &Work<'_>, (call, run): Start<'_>, (next, repeat): Start<'_>) -> bool {
     let success =
         Success { log: work.log, process: call.id, run, ttl: work.plan.ttl, standby: work.line.standby };
-    success.may_be_repeated_by(next.id, next.process.called_at)
+    success.may_be_repeated_by(next.id, next.process.called_at, repeat.from)
 }
 
 /// Checks the number that the work is told. An attempt that a fault ends before its work also takes a number.

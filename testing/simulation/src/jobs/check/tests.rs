@@ -101,3 +101,30 @@ fn an_outage_excuses_a_repeat_only_if_the_others_are_not_cut_off() {
         assert_eq!(found.contains("again after its success"), !is_excused, "{only:?}: {found}");
     }
 }
+
+#[test]
+fn a_lost_lease_excuses_only_a_repeat_that_starts_before_the_success() {
+    for (lost_after, ends_after, is_excused) in [(40, 70, true), (60, 70, false), (40, 45, false)] {
+        let (plan, mut log) = scenario(&[(0, Succeeded), (50, Succeeded)]);
+        let first = &mut log.processes[0].runs[0];
+        first.to = first.from + ends_after * SECOND;
+        first.lost_at = Some(first.from + lost_after * SECOND);
+        let found = verify(&plan, &log).violations.join("\n");
+        let is_reported = found.contains("again after its success");
+        assert_eq!(is_reported, !is_excused, "{lost_after}, {ends_after}: {found}");
+    }
+}
+
+/// The first outage outlasts the lease, and a new process takes over as it ends. That process has watched none of it.
+#[test]
+fn an_outage_that_follows_a_repeat_does_not_change_the_verdict() {
+    let (plan, mut log) = scenario(&[(0, Succeeded), (60, Succeeded)]);
+    let repeated_at = log.processes[1].runs[0].from;
+    log.processes[1].called_at = repeated_at;
+    for from in [repeated_at - MINUTE, repeated_at] {
+        let to = (from + MINUTE).min(repeated_at + 20 * SECOND);
+        log.outages.push(Outage { from, to, only: None, hangs: false });
+        let found = verify(&plan, &log).violations.join("\n");
+        assert!(!found.contains("again after its success"), "{:?}: {found}", log.outages);
+    }
+}
