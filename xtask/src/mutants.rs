@@ -235,4 +235,17 @@ mod tests {
         assert!(mutants.len() > 100);
         assert!(mutants.iter().all(|mutant| !mutant.reason.is_empty()));
     }
+
+    /// Only the full tier runs most mutants, so it alone would notice a renamed test.
+    #[test]
+    fn every_test_is_named_in_the_source() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let mut files = crate::sources::read(&root).unwrap();
+        files.remove(TESTS_FILE);
+        for Mutant { test, .. } in load(&root).unwrap() {
+            let name = test.name.rsplit("::").next().unwrap();
+            let is_found = crate::sources::rust(&files, "").any(|(_, text)| text.contains(name));
+            assert!(is_found, "{TESTS_FILE} names the test {}, which does not exist", test.name);
+        }
+    }
 }

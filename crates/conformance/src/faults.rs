@@ -276,7 +276,7 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
         "faults::waiter_refresh_needs_no_row_lock",
         "a waiter's refresh must not need the row lock";
     "postgres_prepares_behind_pooler": "leasehold-postgres", "integration",
-        "round_trips::frequent_statements_are_prepared_except_behind_a_pooler",
+        "round_trips::repeated_statements_are_prepared_except_behind_a_pooler",
         "nothing may be prepared behind a pooler";
     "sql_skips_notification": "leasehold-postgres", "integration",
         "faults::waiter_is_notified_without_polling",
