@@ -27,9 +27,11 @@ pub fn leasehold() -> Result<PathBuf, StartError> {
     };
     let program = find("leasehold").ok_or_else(|| broken("it was not built".to_owned()))?;
     // Cargo's dep-info file: the program, a colon, and its sources. A build for tests alone writes none.
-    let Ok(dep_info) = std::fs::read_to_string(program.with_extension("d")) else { return Ok(program) };
+    let dep_file = program.with_extension("d");
+    let Ok(dep_info) = std::fs::read_to_string(&dep_file) else { return Ok(program) };
     let sources = dep_info.split_once(": ").map_or("", |(_, sources)| sources.trim());
-    let built = std::fs::metadata(&program)?.modified()?;
+    // The file may be left from a later build with other features, whose generated sources are newer than the program.
+    let built = std::fs::metadata(&program)?.modified()?.max(std::fs::metadata(&dep_file)?.modified()?);
     for source in sources.replace("\\ ", "\0").split(' ') {
         let source = PathBuf::from(source.replace('\0', " "));
         if std::fs::metadata(&source)
