@@ -4,7 +4,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.leasehold</groupId>
   <artifactId>leasehold-spring-boot-starter</artifactId>
-  <version>0.1.6</version>
+  <version>0.2.0</version>
   <name>Leasehold Spring Boot Starter</name>
   <description>Distributed locks with leases and fencing tokens, for Spring Boot</description>
 

@@ -14,7 +14,7 @@ spec:
           restartPolicy: Never
           containers:
             - name: prune
-              image: registry.example.org/leasehold:0.1.6
+              image: registry.example.org/leasehold:0.2.0
               command: ["leasehold", "prune", "--older-than", "30d"]
               env:
                 - name: NAMESPACE

@@ -31,7 +31,7 @@
     <dependency>
       <groupId>io.leasehold</groupId>
       <artifactId>leasehold-spring-boot-starter</artifactId>
-      <version>0.1.6</version>
+      <version>0.2.0</version>
     </dependency>
   </dependencies>
 
