@@ -1,8 +1,0 @@
-//! Pins of what commit 4a380eb3 added.
-
-mod adapter;
-mod core;
-mod db;
-mod library;
-mod paths;
-mod test_tools;
