@@ -182,7 +182,7 @@ def test_a_dead_waiter_does_not_skip_a_job(python, name):
 
     async def main():
         async with await leasehold.aio.connect(store) as client:
-            return await client.only_one(name)(job)()
+            return await client.job(name)(job)()
 
     store = url_of("redis")
     with leasehold.connect(store) as other, other.lock(name):
@@ -190,4 +190,4 @@ def test_a_dead_waiter_does_not_skip_a_job(python, name):
         until(lambda: other.inspect(name).waiters)
         waiter.kill()
         waiter.wait()
-    assert asyncio.run(main()) == "ran"
+    assert asyncio.run(main()) == leasehold.Ran("ran")

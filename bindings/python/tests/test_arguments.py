@@ -26,7 +26,7 @@ def test_bad_durations_are_value_errors(client, value):
     for call in [
         lambda: client.lock("x", ttl=value),
         lambda: client.lock("x").acquire(value),
-        lambda: client.once("x", remember=value),
+        lambda: client.job("x", key="k", remember=value),
         lambda: client.election("x", ttl=value),
         lambda: lease.ensure(value),
         lambda: lease.release(cooldown=value),
@@ -53,8 +53,8 @@ def test_bad_durations_are_value_errors(client, value):
         lambda client: client.semaphore("x", 0),
         lambda client: client.semaphore("x", 2**64),
         lambda client: client.semaphore("x", 2**32 - 1).acquire(),
-        lambda client: client.once_per("daily", "x", tz="Nowhere/Else").run(int),
-        lambda client: client.once("x", remember=0).run(int),
+        lambda client: client.job("x", period="daily", tz="Nowhere/Else").run(int),
+        lambda client: client.job("x", key="k", remember=0).run(int),
         lambda client: leasehold.connect("nonsense://"),
     ],
 )
@@ -75,8 +75,8 @@ def test_bad_values_are_value_errors(client, call):
         lambda client: client.lock("x", fair="no"),
         lambda client: client.lock_all(["a", "b"]),
         lambda client: client.semaphore("x", "5"),
-        lambda client: client.once("x", keep="1d"),
-        lambda client: client.once("x").run(None),
+        lambda client: client.job("x", key="k", keep="1d"),
+        lambda client: client.job("x", key="k").run(None),
         lambda client: leasehold.connect(6379),
     ],
 )
@@ -128,8 +128,6 @@ def test_periods_and_zones_of_the_standard_library_mean_their_text(leasehold_sim
     ]
     assert starts[0] == starts[1]
     assert client.job("x", **texts).run(int).reason == "done"
-    for options, outcome in [(objects, leasehold.Ran), (texts, leasehold.AlreadyDone)]:
-        assert isinstance(client.once_per(name="z", **options).run(int), outcome)
 
 
 @pytest.mark.parametrize(
@@ -145,8 +143,8 @@ def test_a_traceback_shows_the_hint_once(client, call):
 @pytest.mark.parametrize("kind", [leasehold.Client, leasehold.aio.Client])
 def test_descriptions_show_their_names(url, kind):
     client = kind(url)
-    described = [client.lock, client.rwlock, client.job, client.once, client.idempotent, client.election]
-    names = ["Lock", "RwLock", "Job", "Once", "Idempotent", "Election"]
+    described = [client.lock, client.rwlock, client.job, client.idempotent, client.election]
+    names = ["Lock", "RwLock", "Job", "Idempotent", "Election"]
     assert [repr(describe("x")) for describe in described] == [f"<{name} 'x'>" for name in names]
     assert repr(client.lock_all("x", str)) == "<Lock 'x', named by str>"
 

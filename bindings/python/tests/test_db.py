@@ -476,8 +476,6 @@ def test_wrong_connections_and_combinations_are_refused_before_any_work(client):
             ("remove one", lock.fail_open),
             ("`with` statement", lock.acquire),
             ("`with` statement", lock.try_acquire),
-            ("use `job`", lambda: client.once("a", db=db)),
-            ("use `job`", lambda: client.only_one("a", db=db)),
             ("after", lambda: client.job("a", key="k", after="start", db=db).run(pytest.fail)),
             ("pass `db` too", lambda: client.lock("a", max_idle="1m")),
             ("the connection itself", lambda: client.lock("a", db=lambda session: session).__enter__()),

@@ -11,7 +11,7 @@ from stores import on_stores
 import leasehold
 
 DEFAULT_TIMEOUT = 5
-CALLS = ["first try", "try", "multi", "fail_open", "once", "release"]
+CALLS = ["first try", "try", "multi", "fail_open", "job", "release"]
 
 
 def timeouts_taken(store: str, name: str, call: str) -> int:
@@ -27,8 +27,8 @@ def timeouts_taken(store: str, name: str, call: str) -> int:
             with pytest.raises(leasehold.StoreError):
                 if call == "release":
                     lease.release()
-                elif call == "once":
-                    client.once(name).run(int)
+                elif call == "job":
+                    client.job(name, key="k").run(int)
                 else:
                     (client.lock_all(name, f"{name}:2") if call == "multi" else client.lock(name)).try_acquire()
         taken = time.monotonic() - started

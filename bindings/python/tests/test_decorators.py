@@ -21,10 +21,9 @@ FORMS = {
     "write": lambda client, name: client.rwlock(name).write(),
     "semaphore": lambda client, name: client.semaphore(name, 2),
     "lock_all": lambda client, name: client.lock_all(name),
-    "only_one": lambda client, name: client.only_one(name),
     "job": lambda client, name: client.job(name),
-    "once": lambda client, name: client.once(name),
-    "once_per": lambda client, name: client.once_per("daily", name),
+    "keyed job": lambda client, name: client.job(name, key="k"),
+    "periodic job": lambda client, name: client.job(name, period="daily"),
 }
 
 
@@ -113,13 +112,13 @@ def test_mistakes_fail_early(client):
         with pytest.raises(TypeError, match=r"needs 'order', which is not a parameter of .*ship\(order_id\)"):
             client.lock(misspelt)(ship)
     with pytest.raises(TypeError, match="async def"):
-        client.once(name)(ship)
+        client.job(name)(ship)
     with pytest.raises(TypeError, match="compute the name instead"):
         client.job("ship", key=lambda order_id: order_id)
     with pytest.raises(TypeError, match="tll"):
         client.lock(lambda: "x", tll="1s")
     lock = client.lock(lambda order_id: order_id)
-    for use in [lock.__enter__, lock.acquire, lock.if_free, client.once(lambda: "x").forget]:
+    for use in [lock.__enter__, lock.acquire, lock.if_free, client.job(lambda: "x").forget]:
         with pytest.raises(TypeError, match="only in a decorator"):
             use()
     for arguments, error, message in [
@@ -165,12 +164,12 @@ def test_celery_can_store_every_outcome(client, other):
     def stored(outcome):
         return json.loads(kombu.utils.json.dumps(outcome))
 
-    once, job = client.once_per("365d", "report"), client.job("x")
-    assert stored(once.run(list)) == {"outcome": "ran", "value": []}
-    assert stored(once.run(list))["outcome"] == "already_done"
+    job = client.job("report", period="365d")
+    assert stored(job.run(list)) == {"outcome": "ran", "value": []}
+    assert stored(job.run(list))["reason"] == "done"
     with other.lock("x") as lease:
-        for outcome, name in [(job.run(list), "skipped"), (client.once("x").run(list), "in_progress")]:
-            assert (stored(outcome)["outcome"], stored(outcome)["busy"]["holder"]["token"]) == (name, lease.token)
+        skipped = stored(client.job("x").run(list))
+        assert (skipped["outcome"], skipped["busy"]["holder"]["token"]) == ("skipped", lease.token)
         assert stored(client.inspect("x"))["holders"][0]["token"] == lease.token
 
 
@@ -186,7 +185,7 @@ def test_a_template_warns_and_keeps_its_key(client, caplog, form, name):
     assert held == [name]
 
 
-@pytest.mark.parametrize("form", ["lock", "only_one", "job"])
+@pytest.mark.parametrize("form", ["lock", "job"])
 def test_a_decorator_above_a_task_or_a_context_manager_warns(client, app, caplog, form):
     @FORMS[form](client, "x")
     @app.task

@@ -51,7 +51,7 @@ PRIMITIVES: dict[str, Callable[[aio.Client, str, Body], Awaitable[object]]] = {
     "scope": lambda client, name, body: inside(client.scope().lock(name, ttl=TTL), body),
     "fail_open": lambda client, name, body: inside(client.lock(name, ttl=TTL).fail_open(), body),
     "decorator": lambda client, name, body: client.lock(name, ttl=TTL)(body)(),
-    "once": lambda client, name, body: client.once(name, ttl=TTL, wait=TIMEOUT).run(body),
+    "job": lambda client, name, body: client.job(name, key="k", ttl=TTL, wait=TIMEOUT).run(body),
     "election": lambda client, name, body: lead(client.election(name, ttl=TTL), body),
 }
 
@@ -145,7 +145,7 @@ def broken_while_waiting_for_the_gil(store: str, name: str) -> Iterator[None]:
         thread.join()
 
 
-@pytest.mark.parametrize("primitive", ["lock", "multi", "once"])
+@pytest.mark.parametrize("primitive", ["lock", "multi", "job"])
 @pytest.mark.full
 def test_a_lease_that_ends_while_its_thread_waits_for_the_gil_is_not_delivered(
     client: leasehold.Client, url: str, primitive: str
@@ -153,8 +153,8 @@ def test_a_lease_that_ends_while_its_thread_waits_for_the_gil_is_not_delivered(
     """The call raises, or acquires again if the engine had not finished."""
     states = []
     with contextlib.suppress(leasehold.LeaseLost), broken_while_waiting_for_the_gil(url, "a"):
-        if primitive == "once":
-            client.once("a", ttl=2).run_with_lease(lambda lease: states.append(lease.state))
+        if primitive == "job":
+            client.job("a", key="k", ttl=2).run_with_lease(lambda lease: states.append(lease.state))
         else:
             with client.lock("a", ttl=2) if primitive == "lock" else client.lock_all("a", "b", ttl=2) as lease:
                 states.append(lease.state)

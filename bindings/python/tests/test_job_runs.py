@@ -12,7 +12,7 @@ import pytest
 from conftest import SHORT, TIMEOUT, is_free, output, until
 
 import leasehold
-from leasehold import AlreadyDone, InProgress, Ran
+from leasehold import Ran
 
 # A period that does not end during a test.
 PERIOD = "365d"
@@ -312,44 +312,22 @@ def test_a_job_can_wait_for_a_run_in_progress(client, other):
     releaser.join()
 
 
-def test_the_older_forms_record_their_runs(client, history):
-    for decorator in [client.only_one("x"), client.once_per(PERIOD, "x")]:
-        with pytest.raises(KeyError):
-            decorator(raises)(KeyError())
-        with pytest.raises(SystemExit):
-            decorator(sys.exit)(0)
-    assert client.once_per(PERIOD, "x").run(int) == client.once("x").run(int) == Ran(0)
-    failed, ok = ("failed", "KeyError"), ("ok", None)
-    assert history() == [failed, ok, failed, ("failed", "SystemExit(0)"), ok]
-
-
-def test_the_older_forms_obey_a_pause_only_on_request(client, cli):
-    cli("pause", "x", "--for=10m")
-    assert client.only_one("x", respect_pauses=True)(pytest.fail)() is None
-    for once in [client.once("x", respect_pauses=True), client.once_per(PERIOD, "x", respect_pauses=True)]:
-        paused = once.run(pytest.fail)
-        assert isinstance(paused, InProgress) and paused.busy.cooldown.note.startswith("paused by ")
-    assert client.only_one("x")(int)() == 0
-    assert [type(client.once_per(PERIOD, "x").run(int)) for _ in range(2)] == [Ran, AlreadyDone]
-
-
-def test_only_one_raises_a_loss_and_skips_inside_a_scope(client, cli):
+def test_a_job_raises_a_loss_and_skips_inside_a_scope(client, cli):
     with client.scope() as scope, scope.lock("x"):
-        assert client.only_one("x")(pytest.fail)() is None
+        assert client.job("x").run(pytest.fail).reason == "held"
     with pytest.raises(leasehold.LeaseLost):
-        client.only_one("x")(lambda: cli("break", "x", "--yes", "--token", str(client.inspect("x").holders[0].token)))()
+        client.job("x")(lambda: cli("break", "x", "--yes", "--token", str(client.inspect("x").holders[0].token)))()
 
 
-def test_ignored_settings_are_logged(python):
+def test_an_ignored_namespace_is_logged(python):
     process = python("""
         import logging
         logging.basicConfig(stream=sys.stdout)
         os.environ["LEASEHOLD_NAMESPACE"] = "staging"
-        leasehold.connect(URL).only_one("x", wait="5s")
+        leasehold.connect(URL)
     """)
     text = " ".join(output(process))
     assert "WARNING:leasehold:LEASEHOLD_NAMESPACE is ignored" in text
-    assert "WARNING:leasehold:only_one ignores wait" in text
 
 
 def test_jobs_reuse_the_lease_of_an_enclosing_run(cli, url, history):
@@ -357,13 +335,13 @@ def test_jobs_reuse_the_lease_of_an_enclosing_run(cli, url, history):
         import leasehold, logging, sys
         logging.basicConfig(stream=sys.stdout)
         client = leasehold.connect({url!r})
-        client.once_per({PERIOD!r}, "x").run(print, "once")
-        client.only_one("x")(print)("only_one")
+        client.job("x", period={PERIOD!r}).run(print, "periodic")
+        client.job("x")(print)("decorated")
         client.job("x").run_with_lease(lambda run: print(run.token == client.inspect("x").holders[0].token))
         print(client.lock("x").try_acquire())
     """
     text = cli("run", "x", "--once", PERIOD, "--", sys.executable, "-c", script)
     [warning] = [line for line in text.splitlines() if line.startswith("WARNING")]
     assert "is held by the leasehold run that started this program" in warning
-    assert text.replace(warning, "").split() == ["once", "only_one", "True", "None"]
+    assert text.replace(warning, "").split() == ["periodic", "decorated", "True", "None"]
     assert history() == [("ok", None)]

@@ -82,7 +82,6 @@ def test_every_option_that_is_a_duration_is_checked(module, url, caplog):
         (lambda **option: client.lock_all("a", "b", **option), leasehold.LockOptions),
         (lambda **option: client.job("a", period="daily", **option), leasehold.JobOptions),
         (lambda **option: client.idempotent("a", **option), leasehold.IdempotentOptions),
-        (lambda **option: client.once("a", **option), leasehold._jobs.OnceOptions),
     ]
     for describe, options in methods:
         durations = [name for name, kind in options.__annotations__.items() if "Duration" in str(kind)]

@@ -35,26 +35,24 @@ def test_releasing_the_lease_of_a_job_does_not_repeat_it(url, client, caplog):
         await run.release()
         return run.state
 
-    assert client.once("a").run_with_lease(work) == leasehold.Ran("held")
-    assert asyncio.run(leasehold.aio.Client(url).once("b").run_with_lease(work_async)) == leasehold.Ran("held")
-    assert all(isinstance(client.once(key).run(int), leasehold.AlreadyDone) for key in "ab")
+    assert client.job("a", key="k").run_with_lease(work) == leasehold.Ran("held")
+    async_job = leasehold.aio.Client(url).job("b", key="k")
+    assert asyncio.run(async_job.run_with_lease(work_async)) == leasehold.Ran("held")
+    assert all(client.job(name, key="k").run(int).reason == "done" for name in "ab")
     assert caplog.text.count("LH0582") == 2
 
 
 @pytest.mark.parametrize("kind", [leasehold.Client, leasehold.aio.Client])
 def test_none_is_refused_by_name(url, kind):
     client = kind(url)
-    for describe in [client.lock, client.rwlock, client.lock_all, client.job, client.once, client.election]:
+    for describe in [client.lock, client.rwlock, client.lock_all, client.job, client.election]:
         with pytest.raises(TypeError, match="a name must be a str, not NoneType"):
             describe(None)
-    # Without a period, the name would be a key, and the job would run only once.
-    with pytest.raises(TypeError, match="a period must be a str"):
-        client.once_per(None, "report")
 
 
 def test_a_misspelt_period_names_no_flag(client):
     with pytest.raises(leasehold.ConfigError) as error:
-        client.once_per("dayly", "report").run(int)
+        client.job("report", period="dayly").run(int)
     assert error.value.hint == "did you mean daily?"
 
 

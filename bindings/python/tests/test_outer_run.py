@@ -26,17 +26,17 @@ def under_run(url):
     return run
 
 
-def test_only_one_runs_with_the_outer_lease(under_run):
+def test_a_job_runs_with_the_outer_lease(under_run):
     script = """
         import os
-        print(client.only_one("x")(lambda: "ran")())
+        print(client.job("x")(lambda: "ran")().value)
         print(client.job("x").run_with_lease(lambda run: run.token).value == int(os.environ["LEASE_TOKEN"]))
     """
     assert under_run(script).stdout.split() == ["ran", "True"]
 
 
 def test_the_outer_run_decides_whether_its_period_is_done(under_run):
-    script = 'client.once_per(PERIOD, "x").run(print, "ran")\n'
+    script = 'client.job("x", period=PERIOD).run(print, "ran")\n'
     runs = [under_run(script + ending, "--once", PERIOD) for ending in ["exit(1)", "", ""]]
     assert [(run.returncode, run.stdout) for run in runs] == [(1, "ran\n"), (0, "ran\n"), (0, "")]
 

@@ -123,7 +123,7 @@ def test_parent_child_and_grandchild_have_their_own_zookeeper_sessions(python):
 
 def test_the_cli_and_python_share_the_mark_of_a_job(client, url):
     # A day could end between the two runs.
-    assert client.once_per("365d", "report").run(int) == leasehold.Ran(0)
+    assert client.job("report", period="365d").run(int) == leasehold.Ran(0)
     run = [EXECUTABLE, "run", "--store", url, "--once", "365d", "report", "--", "echo", "ran"]
     assert subprocess.run(run, stdout=subprocess.PIPE, timeout=TIMEOUT, check=True).stdout == b""
 

@@ -18,13 +18,13 @@ from leasehold._base import Duration, JobLease, LockOptions
 from leasehold._db.table import done_table, sweep
 from leasehold._fence import fence, fence_table
 from leasehold._idempotent import IdempotentLease, IdempotentOptions
-from leasehold._jobs import JobOptions, OnlyOneOptions
+from leasehold._jobs import JobOptions
 from leasehold._names import Name
 from leasehold._native import VERSION
 from leasehold._sync.client import Client, RwLock, Scope, connect
 from leasehold._sync.election import Election, Term
 from leasehold._sync.idempotent import Idempotent
-from leasehold._sync.job import Job, JobRun, Once
+from leasehold._sync.job import Job, JobRun
 from leasehold._sync.lock import Lease, LeaseSet, Lock, OptionalLock
 from leasehold._sync.takeover import Takeover
 from leasehold.errors import (
@@ -41,7 +41,7 @@ from leasehold.errors import (
     TimedOut,
     Unsupported,
 )
-from leasehold.info import AlreadyDone, BusyInfo, Cooldown, Entry, Holder, InProgress, Ran, Skipped, Snapshot
+from leasehold.info import BusyInfo, Cooldown, Entry, Holder, Ran, Skipped, Snapshot
 
 if TYPE_CHECKING:
     from leasehold import aio
@@ -60,7 +60,6 @@ else:
 __version__ = VERSION
 
 __all__ = [
-    "AlreadyDone",
     "Busy",
     "BusyInfo",
     "Client",
@@ -75,7 +74,6 @@ __all__ = [
     "Idempotent",
     "IdempotentLease",
     "IdempotentOptions",
-    "InProgress",
     "Job",
     "JobLease",
     "JobOptions",
@@ -88,8 +86,6 @@ __all__ = [
     "Lock",
     "LockOptions",
     "Name",
-    "Once",
-    "OnlyOneOptions",
     "OptionalLock",
     "Ran",
     "ResultUnavailable",

@@ -5,22 +5,20 @@ from __future__ import annotations
 import contextlib
 import sys
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from datetime import timedelta, tzinfo
 from functools import partial
-from typing import Any, Literal, TypedDict, TypeVar
+from typing import Any, Literal, TypedDict
 
 from leasehold import _grants, _milliseconds, _native, _options, _signals, _transactions
-from leasehold._base import Duration, LockOptions, report_end
-from leasehold._db.link import refusal
+from leasehold._base import Duration, report_end
 from leasehold._db.option import Database
 from leasehold._event_loops import check_abandoned_thread
 from leasehold._mistakes import report
 from leasehold._names import Name, Named, OfParameters
 from leasehold._process import logger
 from leasehold.errors import ForkedLease, LeaseholdError
-
-_S = TypeVar("_S")
+from leasehold.info import Skipped
 
 
 class JobOptions(TypedDict, total=False):
@@ -73,68 +71,28 @@ class JobOptions(TypedDict, total=False):
     max_idle: Duration | None
 
 
-class OnceOptions(TypedDict, total=False):
-    """Older API: use `JobOptions` or `IdempotentOptions` instead.
-
-    The keyword arguments of `once` and `once_per`.
-
-    Attributes:
-        remember: How long a success is remembered.
-        ttl: The TTL of the job's lock.
-        tz: The time zone of the period, such as ``"Europe/Berlin"``.
-        wait: How long to wait for a run that is in progress elsewhere. The default is not to wait.
-        respect_pauses: Whether ``leasehold pause`` makes a call return `InProgress`. With a period, the default is the
-            configuration key of the same name.
-    """
-
-    remember: Duration | None
-    ttl: Duration | None
-    tz: str | tzinfo | None
-    wait: Duration | None
-    respect_pauses: bool | None
-
-
-class OnlyOneOptions(LockOptions, total=False):
-    """Older API: use `JobOptions` instead.
-
-    The keyword arguments of `only_one`: those of a lock, of which `wait` is ignored with a warning, and one more.
-
-    Attributes:
-        respect_pauses: Whether ``leasehold pause`` skips a call. The default is the configuration key of the same name.
-    """
-
-    respect_pauses: bool | None
-
-
-def describe(client: _native.Client, method: str, name: Name, options: Mapping[str, Any]) -> Named[_native.Job[Any]]:
-    """Describes the job of the client's method with this name."""
-    if callable(options.get("key")):
+def describe(
+    client: _native.Client, name: Name, options: JobOptions, *, is_async: bool
+) -> tuple[Named[_native.Job], Database | None]:
+    """Describes a job and its database."""
+    given: dict[str, Any] = dict(options)
+    if (db := Database.take(given, is_async=is_async, is_strict=client.strict)) is not None:
+        given["db"] = True
+    if callable(given.get("key")):
         raise TypeError(
             "all keys of a job share its lock, so their runs would skip each other: compute the name instead"
         )
-    if method != "job" and options.get("db") is not None:
-        raise refusal(f"`db` does not work with `{method}`", "use `job`, which replaces it")
-    _milliseconds.check_options(options, is_strict=client.strict)
-    given = dict(options)
+    _milliseconds.check_options(given, is_strict=client.strict)
     for option, convert in (("period", _options.period_text), ("tz", _options.zone_name)):
         if option in given:
             given[option] = convert(given[option])
-    return Named(
-        lambda name: _options.build(partial(_native.Job, client, method, name), given), name, is_strict=client.strict
+    named = Named(
+        lambda name: _options.build(partial(_native.Job, client, "job", name), given), name, is_strict=client.strict
     )
+    return named, db
 
 
-def describe_job(
-    client: _native.Client, name: Name, options: JobOptions, *, is_async: bool
-) -> tuple[Named[_native.Job[Any]], Database | None]:
-    """Describes the job of the client's method `job`, and its database."""
-    rest: dict[str, Any] = dict(options)
-    if (db := Database.take(rest, is_async=is_async, is_strict=client.strict)) is not None:
-        rest["db"] = True
-    return describe(client, "job", name, rest), db
-
-
-def _failure(method: str, error: BaseException | None) -> str | None:
+def _failure(error: BaseException | None) -> str | None:
     """Returns what is recorded about a run that raised `error`, or `None` for a success. A message may have secrets."""
     if not isinstance(error, SystemExit):
         return None if error is None else type(error).__name__
@@ -142,13 +100,12 @@ def _failure(method: str, error: BaseException | None) -> str | None:
         return "SystemExit"
     if _signals.is_from_handler(error):
         return "SystemExit in a signal handler"
-    # A `Once` promises that a function that raises is not marked as done.
-    return None if not error.code and method in ("job", "only_one") else f"SystemExit({int(error.code or 0)})"
+    return f"SystemExit({int(error.code)})" if error.code else None
 
 
 def is_success(error: BaseException) -> bool:
     """Returns whether the function of a `Job` has succeeded although it raised `error`."""
-    return _failure("job", error) is None
+    return _failure(error) is None
 
 
 def _is_stop(error: BaseException | None) -> bool:
@@ -163,11 +120,11 @@ def _is_stop(error: BaseException | None) -> bool:
 
 @contextlib.contextmanager
 def ending(
-    method: str, run: _native.JobRun, error: BaseException | None, *, is_cancelled: bool = False
+    run: _native.JobRun, error: BaseException | None, *, is_cancelled: bool = False
 ) -> Iterator[_native.Call[None]]:
     """Gives the call that ends a run whose function raised `error` or returned, and handles that call's error."""
     check_abandoned_thread(error)
-    failure = _failure(method, error)
+    failure = _failure(error)
     if failure is None:
         _transactions.check_committed("done-before-commit", event="a job ends")
     try:
@@ -175,14 +132,14 @@ def ending(
             yield run.end(failure, is_cancelled or _is_stop(error))
     except LeaseholdError as problem:
         is_exit_of_child = error is not None and isinstance(problem, ForkedLease)
-        if failure is None and method != "only_one" and not is_exit_of_child:
+        if failure is None and not is_exit_of_child:
             raise
         report_end(problem, error)
 
 
 def next_attempt(
-    job: _native.Job[_S], run: _native.JobRun, error: Exception
-) -> _native.Call[_native.JobRun | _S | None] | None:
+    job: _native.Job, run: _native.JobRun, error: Exception
+) -> _native.Call[_native.JobRun | Skipped | None] | None:
     """Returns the call that stands by after a run that raised `error`, if an attempt is left."""
     if (call := job.begin_after(run)) is not None:
         # The caller never sees this exception if a later attempt is made.

@@ -27,7 +27,6 @@ _EXPECTED = {
     "after": "'success' or 'start'",
     "fair": "a bool",
     "release_in_background": "a bool",
-    "respect_pauses": "a bool",
 }
 
 _FIXES = {

@@ -103,30 +103,3 @@ class Skipped:
 
     def __json__(self) -> dict[str, Any]:
         return {"outcome": "skipped", **asdict(self)}
-
-
-@dataclass(frozen=True)
-class AlreadyDone:
-    """Older API: use `job` or `idempotent` instead.
-
-    The job was done `age` seconds ago, by the process that `by` names.
-    """
-
-    by: str
-    age: float
-
-    def __json__(self) -> dict[str, Any]:
-        return {"outcome": "already_done", **asdict(self)}
-
-
-@dataclass(frozen=True)
-class InProgress:
-    """Older API: use `job` or `idempotent` instead.
-
-    Another caller is running the job, or its lock is in cooldown. A pause that it respects shows as a cooldown.
-    """
-
-    busy: BusyInfo
-
-    def __json__(self) -> dict[str, Any]:
-        return {"outcome": "in_progress", **asdict(self)}

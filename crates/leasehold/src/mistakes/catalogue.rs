@@ -102,9 +102,6 @@ catalogue! {
     ClassInstanceResult = 525, "class-instance-result",
         "the result of {name} has an instance of {type}, which callers get as plain data, without its methods and its \
          rules for hiding fields; [{advice}|return plain data]";
-    /// Work has returned something that goes on running.
-    UnfinishedResult = 526, "unfinished-result",
-        "{name} is marked as done, but has returned an unfinished {type}; [{advice}|finish the work before it returns]";
 
     /// A setting that is a duration has no unit.
     MissingUnit = 531, "missing-unit",

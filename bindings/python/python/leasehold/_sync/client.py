@@ -2,34 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from datetime import timedelta
+from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from leasehold import _base, _jobs, _milliseconds, _native, _options
 from leasehold._base import Duration, LockOptions
 from leasehold._db.option import Database
 from leasehold._db.uses import check_exclusive
 from leasehold._idempotent import IdempotentOptions
-from leasehold._jobs import JobOptions, OnceOptions, OnlyOneOptions
+from leasehold._jobs import JobOptions
 from leasehold._missing_url import marks_missing_url, pass_on
 from leasehold._names import Name, Named, Names, check_name
 from leasehold._sync import db_lock
 from leasehold._sync.election import Election
 from leasehold._sync.idempotent import Idempotent
-from leasehold._sync.job import Job, Once, Runner
+from leasehold._sync.job import Job
 from leasehold._sync.lock import Lease, LeaseSet, Lock
 from leasehold._sync.takeover import Takeover
 from leasehold._sync.wait import wait
 from leasehold.errors import LeaseholdError
-from leasehold.info import Ran, Skipped, Snapshot
+from leasehold.info import Snapshot
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
-
-_P = ParamSpec("_P")
-_R = TypeVar("_R")
 
 
 @marks_missing_url
@@ -161,48 +157,11 @@ class Client(_Locks, _base.BaseClient):
 
     def job(self, name: Name, **options: Unpack[JobOptions]) -> Job:
         """Describes the same job as ``leasehold run NAME``. See `JobOptions`."""
-        return Job(*_jobs.describe_job(self._client, name, options, is_async=False))
+        return Job(*_jobs.describe(self._client, name, options, is_async=False))
 
     def idempotent(self, key: Name, **options: Unpack[IdempotentOptions]) -> Idempotent:
         """Describes work that one caller does for a key, and whose result every caller gets. A key is any text."""
         return Idempotent(self._client, key, options, self._key_uses)
-
-    def only_one(
-        self, name: Name, **options: Unpack[OnlyOneOptions]
-    ) -> Callable[[Callable[_P, _R]], Callable[_P, _R | None]]:
-        """Older API: use `job` instead.
-
-        Returns a decorator. While the lock is held or in cooldown, a call is skipped and returns `None`.
-        """
-        named = _jobs.describe(self._client, "only_one", name, options)
-        runner: Runner[Skipped] = Runner(named)
-
-        def decorate(function: Callable[_P, _R]) -> Callable[_P, _R | None]:
-            run = runner(function)
-
-            @named.wraps(function)
-            def locked(*args: _P.args, **kwargs: _P.kwargs) -> _R | None:
-                outcome = run(*args, **kwargs)
-                return outcome.value if isinstance(outcome, Ran) else None
-
-            return locked
-
-        return decorate
-
-    def once(self, key: Name, **options: Unpack[OnceOptions]) -> Once:
-        """Older API: use `idempotent` instead.
-
-        Describes a job that runs once for this key. See `OnceOptions`.
-        """
-        return Once(_jobs.describe(self._client, "once", key, options))
-
-    def once_per(self, period: str | timedelta, name: Name, **options: Unpack[OnceOptions]) -> Once:
-        """Older API: use `job` instead.
-
-        Describes a job that runs once in each period, such as ``"daily"``, as with ``leasehold run --once``.
-        """
-        period = check_name(_options.period_text(period), "a period")
-        return Once(_jobs.describe(self._client, "once_per", name, dict(period=period, **options)))
 
     def election(self, name: str, *, ttl: Duration | None = None, note: str | None = None) -> Election:
         """Describes an election. `inspect` shows its leader as the holder of `name`."""

@@ -7,7 +7,7 @@ import contextlib
 import inspect
 import threading
 from collections.abc import Callable, Iterator
-from typing import Generic, ParamSpec, TypeVar, cast
+from typing import ParamSpec, TypeVar
 
 from leasehold import _base, _django, _jobs, _milliseconds, _native
 from leasehold._base import Duration
@@ -21,11 +21,10 @@ from leasehold._mistakes import RunningWork
 from leasehold._names import Named
 from leasehold._sync.lock import LostEvent
 from leasehold._sync.wait import wait
-from leasehold.info import AlreadyDone, InProgress, Ran, Skipped
+from leasehold.info import Ran, Skipped
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
-_S = TypeVar("_S")
 
 
 class JobRun(_base.JobLease):
@@ -96,97 +95,13 @@ def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun], _R]) 
                 run_blocking(work.clean_up(error))
         finally:
             if work is None or not work.has_succeeded:
-                with _jobs.ending("job", run, error) as end:
+                with _jobs.ending(run, error) as end:
                     wait(end)
         raise
     return Ran(value)
 
 
-class Runner(Generic[_S]):
-    """Runs functions as a job whose skips have the type `_S`."""
-
-    def __init__(self, named: Named[_native.Job[_S]], db: Database | None = None) -> None:
-        self._named = named
-        self._db = db
-
-    def run(self, job: Callable[_P, _R], *args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
-        """Calls `job`, unless the run is skipped. If it raises, it is not marked as done.
-
-        With `standby` or `retries`, a failure or a loss may be followed by another attempt. The call then ends as its
-        last attempt did, or is skipped as done if another caller has succeeded. A standby that gives up returns
-        ``Skipped("gave_up")``, whose `note` says why.
-
-        A standby occupies its thread, so close the client before you join that thread. The call then raises
-        `ConfigError`, or the exception of its own failed attempt. Ctrl-C or a cancellation also ends a standby at once.
-
-        Raises:
-            LeaseLost: The lease was lost. If the job had started by then, another caller may have run it too.
-            StoreError: The store failed, before the job or while it was being marked.
-        """
-        check_function(job, is_async=False)
-        named = self._named.for_calls_of(job)(args, kwargs)
-        return self._run(named.fixed, for_calls_of(self._db, job)(args, kwargs), lambda _: job(*args, **kwargs))
-
-    def run_with_lease(self, job: Callable[[JobRun], _R]) -> Ran[_R] | _S:
-        """Like `run`, for a job that takes its lease, to check it, read its token or set a reason for a failure."""
-        check_function(job, is_async=False)
-        return self._run(self._named.fixed, self._db and self._db.resolved(), job)
-
-    def _run(self, native: _native.Job[_S], db: Database | None, job: Callable[[JobRun], _R]) -> Ran[_R] | _S:
-        check_blocking(is_strict=self._named.is_strict)
-        _jobs.check_start(self._named, db)
-        if db is not None:
-            # A wrong connection must not count as a failed run.
-            check_usable(db.link())
-        begun = wait(native.begin())
-        while isinstance(begun, _native.JobRun):
-            try:
-                if db is not None:
-                    return cast("Ran[_R] | _S", _perform_in(db, begun, job))
-                return self._perform(native.method, begun, job)
-            except Exception as error:
-                if (standby := _jobs.next_attempt(native, begun, error)) is None or (after := wait(standby)) is None:
-                    raise
-                begun = after
-                _django.close_dead()
-        return begun
-
-    def _perform(self, method: str, run: _native.JobRun, job: Callable[[JobRun], _R]) -> Ran[_R]:
-        lease = JobRun(run)
-        try:
-            with RunningWork():
-                value = check_result(job(lease))
-                if method == "job":
-                    complete(value)
-        except BaseException as error:
-            with _jobs.ending(method, run, error) as end:
-                wait(end)
-            raise
-        with _jobs.ending(method, run, None) as end:
-            wait(end)
-        return Ran(value)
-
-    def forget(self) -> bool:
-        """Removes the mark of the period or key, so that the job can run again. Returns whether there was one."""
-        return wait(self._named.fixed.forget())
-
-    def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self._named}>"
-
-    def __call__(self, job: Callable[_P, _R]) -> Callable[_P, Ran[_R] | _S]:
-        """Decorates a function, so that each call goes through `run`."""
-        check_decorated(job, is_async=False, is_strict=self._named.is_strict)
-        job_for = self._named.for_calls_of(job)
-        db_for = for_calls_of(self._db, job)
-
-        @self._named.wraps(job)
-        def run(*args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
-            return self._run(job_for(args, kwargs).fixed, db_for(args, kwargs), lambda _: job(*args, **kwargs))
-
-        return run
-
-
-class Job(Runner[Skipped]):
+class Job:
     """The same job as ``leasehold run NAME``: it obeys pauses, and each run is recorded. It can decorate a function.
 
     A function cannot be interrupted, so a long one should call `JobRun.check` or watch `JobRun.lost`.
@@ -211,6 +126,85 @@ class Job(Runner[Skipped]):
       by. Ctrl-C or a cancellation ends that at once. After a schedule's `stop` or `Client.close`, it lasts at most one
       more TTL.
     """
+
+    def __init__(self, named: Named[_native.Job], db: Database | None) -> None:
+        self._named = named
+        self._db = db
+
+    def run(self, job: Callable[_P, _R], *args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | Skipped:
+        """Calls `job`, unless the run is skipped. If it raises, it is not marked as done.
+
+        With `standby` or `retries`, a failure or a loss may be followed by another attempt. The call then ends as its
+        last attempt did, or is skipped as done if another caller has succeeded. A standby that gives up returns
+        ``Skipped("gave_up")``, whose `note` says why.
+
+        A standby occupies its thread, so close the client before you join that thread. The call then raises
+        `ConfigError`, or the exception of its own failed attempt. Ctrl-C or a cancellation also ends a standby at once.
+
+        Raises:
+            LeaseLost: The lease was lost. If the job had started by then, another caller may have run it too.
+            StoreError: The store failed, before the job or while it was being marked.
+        """
+        check_function(job, is_async=False)
+        named = self._named.for_calls_of(job)(args, kwargs)
+        return self._run(named.fixed, for_calls_of(self._db, job)(args, kwargs), lambda _: job(*args, **kwargs))
+
+    def run_with_lease(self, job: Callable[[JobRun], _R]) -> Ran[_R] | Skipped:
+        """Like `run`, for a job that takes its lease, to check it, read its token or set a reason for a failure."""
+        check_function(job, is_async=False)
+        return self._run(self._named.fixed, self._db and self._db.resolved(), job)
+
+    def _run(self, native: _native.Job, db: Database | None, job: Callable[[JobRun], _R]) -> Ran[_R] | Skipped:
+        check_blocking(is_strict=self._named.is_strict)
+        _jobs.check_start(self._named, db)
+        if db is not None:
+            # A wrong connection must not count as a failed run.
+            check_usable(db.link())
+        begun = wait(native.begin())
+        while isinstance(begun, _native.JobRun):
+            try:
+                if db is not None:
+                    return _perform_in(db, begun, job)
+                return self._perform(begun, job)
+            except Exception as error:
+                if (standby := _jobs.next_attempt(native, begun, error)) is None or (after := wait(standby)) is None:
+                    raise
+                begun = after
+                _django.close_dead()
+        return begun
+
+    def _perform(self, run: _native.JobRun, job: Callable[[JobRun], _R]) -> Ran[_R]:
+        lease = JobRun(run)
+        try:
+            with RunningWork():
+                value = check_result(job(lease))
+                complete(value)
+        except BaseException as error:
+            with _jobs.ending(run, error) as end:
+                wait(end)
+            raise
+        with _jobs.ending(run, None) as end:
+            wait(end)
+        return Ran(value)
+
+    def forget(self) -> bool:
+        """Removes the mark of the period or key, so that the job can run again. Returns whether there was one."""
+        return wait(self._named.fixed.forget())
+
+    def __repr__(self) -> str:
+        return f"<Job {self._named}>"
+
+    def __call__(self, job: Callable[_P, _R]) -> Callable[_P, Ran[_R] | Skipped]:
+        """Decorates a function, so that each call goes through `run`."""
+        check_decorated(job, is_async=False, is_strict=self._named.is_strict)
+        job_for = self._named.for_calls_of(job)
+        db_for = for_calls_of(self._db, job)
+
+        @self._named.wraps(job)
+        def run(*args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | Skipped:
+            return self._run(job_for(args, kwargs).fixed, db_for(args, kwargs), lambda _: job(*args, **kwargs))
+
+        return run
 
     def schedule(
         self,
@@ -277,15 +271,8 @@ class Job(Runner[Skipped]):
         try:
             with _django.like_request():
                 if self._db is None:
-                    self._perform("job", run, job)
+                    self._perform(run, job)
                 else:
                     _perform_in(self._db, run, job)
         except Exception as error:
             _jobs.outlast(run, error)
-
-
-class Once(Runner[AlreadyDone | InProgress]):
-    """Older API: use `Job` or `Idempotent` instead.
-
-    A job that one caller runs, however many ask for it. It can also decorate a function.
-    """

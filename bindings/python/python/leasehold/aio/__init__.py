@@ -5,7 +5,7 @@ from leasehold.aio._client import Client, LockOptions, RwLock, Scope, connect
 from leasehold.aio._election import Election, Term
 from leasehold.aio._fence import fence
 from leasehold.aio._idempotent import Idempotent
-from leasehold.aio._job import Job, JobRun, Once
+from leasehold.aio._job import Job, JobRun
 from leasehold.aio._lock import Lease, LeaseSet, Lock, LostEvent, OptionalLock
 from leasehold.aio._takeover import Takeover
 from leasehold.aio._uninterrupted import uninterrupted
@@ -21,7 +21,6 @@ __all__ = [
     "Lock",
     "LockOptions",
     "LostEvent",
-    "Once",
     "OptionalLock",
     "RwLock",
     "Scope",

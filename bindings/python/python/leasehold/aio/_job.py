@@ -7,7 +7,7 @@ import concurrent.futures
 import inspect
 import sys
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Generic, ParamSpec, TypeVar, cast
+from typing import Any, ParamSpec, TypeVar
 
 from leasehold import _base, _django, _jobs, _milliseconds, _native
 from leasehold._base import Duration
@@ -18,13 +18,12 @@ from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._mistakes import RunningWork
 from leasehold._names import Named
 from leasehold.aio._db_lock import clean_up
-from leasehold.aio._lock import LossWatcher, LostEvent, OnLost, check_on_lost
+from leasehold.aio._lock import LossWatcher, LostEvent
 from leasehold.aio._wait import wait
-from leasehold.info import AlreadyDone, InProgress, Ran, Skipped
+from leasehold.info import Ran, Skipped
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
-_S = TypeVar("_S")
 
 
 class JobRun(_base.JobLease):
@@ -101,21 +100,20 @@ async def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun],
                 await clean_up(work, error)
         finally:
             if work is None or not work.has_succeeded:
-                with _jobs.ending("job", run, error, is_cancelled=_cancellations() > earlier_cancellations) as end:
+                with _jobs.ending(run, error, is_cancelled=_cancellations() > earlier_cancellations) as end:
                     await wait(end)
         raise
     return Ran(value)
 
 
-class Runner(Generic[_S]):
-    """Runs functions as a job whose skips have the type `_S`."""
+class Job:
+    """A job, as `leasehold.Job` is. A loss or `at_most` cancels its function, and `run` then raises `LeaseLost`."""
 
-    def __init__(self, named: Named[_native.Job[_S]], on_lost: OnLost, db: Database | None = None) -> None:
+    def __init__(self, named: Named[_native.Job], db: Database | None) -> None:
         self._named = named
         self._db = db
-        self._on_lost = check_on_lost(on_lost)
 
-    async def run(self, job: Callable[_P, Awaitable[_R]], *args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
+    async def run(self, job: Callable[_P, Awaitable[_R]], *args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | Skipped:
         """Awaits `job`, unless the run is skipped. If it raises, it is not marked as done.
 
         With `standby` or `retries`, a failure or a loss may be followed by another attempt. The call then ends as its
@@ -129,14 +127,14 @@ class Runner(Generic[_S]):
         named = self._named.for_calls_of(job)(args, kwargs)
         return await self._run(named.fixed, for_calls_of(self._db, job)(args, kwargs), lambda _: job(*args, **kwargs))
 
-    async def run_with_lease(self, job: Callable[[JobRun], Awaitable[_R]]) -> Ran[_R] | _S:
+    async def run_with_lease(self, job: Callable[[JobRun], Awaitable[_R]]) -> Ran[_R] | Skipped:
         """Like `run`, for a job that takes its lease, to check it, read its token or set a reason for a failure."""
         check_function(job, is_async=True)
         return await self._run(self._named.fixed, self._db and self._db.resolved(), job)
 
     async def _run(
-        self, native: _native.Job[_S], db: Database | None, job: Callable[[JobRun], Awaitable[_R]]
-    ) -> Ran[_R] | _S:
+        self, native: _native.Job, db: Database | None, job: Callable[[JobRun], Awaitable[_R]]
+    ) -> Ran[_R] | Skipped:
         _jobs.check_start(self._named, db)
         if db is not None:
             # A wrong connection must not count as a failed run.
@@ -146,8 +144,8 @@ class Runner(Generic[_S]):
         while isinstance(begun, _native.JobRun):
             try:
                 if db is not None:
-                    return cast("Ran[_R] | _S", await _perform_in(db, begun, attempt))
-                return await self._perform(native.method, begun, attempt)
+                    return await _perform_in(db, begun, attempt)
+                return await self._perform(begun, attempt)
             except Exception as error:
                 standby = _jobs.next_attempt(native, begun, error)
                 if standby is None or (after := await wait(standby)) is None:
@@ -156,18 +154,17 @@ class Runner(Generic[_S]):
                 attempt = _django.reconnecting(job)
         return begun
 
-    async def _perform(self, method: str, run: _native.JobRun, job: Callable[[JobRun], Awaitable[_R]]) -> Ran[_R]:
+    async def _perform(self, run: _native.JobRun, job: Callable[[JobRun], Awaitable[_R]]) -> Ran[_R]:
         lease = JobRun(run)
         earlier_cancellations = _cancellations()
         watcher = None
         try:
-            watcher = LossWatcher(lease, self._on_lost)
+            watcher = LossWatcher(lease, "cancel")
             with RunningWork():
                 result = job(lease)
                 # A plain function has done its work by now, so it must be marked as done too.
                 value = check_result(await result if inspect.isawaitable(result) else result)
-                if method == "job":
-                    await complete(value)
+                await complete(value)
             # A watcher that a signal has left running would keep the run alive, so this is inside the `try`.
             watcher.stop(None)
         except GeneratorExit:
@@ -179,11 +176,11 @@ class Runner(Generic[_S]):
         except BaseException as error:
             own_error = error if watcher is None else watcher.stop(error)
             # The function may have turned a cancellation into another exception.
-            with _jobs.ending(method, run, own_error, is_cancelled=_cancellations() > earlier_cancellations) as end:
+            with _jobs.ending(run, own_error, is_cancelled=_cancellations() > earlier_cancellations) as end:
                 await wait(end)
             raise
         # The function may have swallowed a cancellation.
-        with _jobs.ending(method, run, None, is_cancelled=_cancellations() > earlier_cancellations) as end:
+        with _jobs.ending(run, None, is_cancelled=_cancellations() > earlier_cancellations) as end:
             await wait(end)
         return Ran(value)
 
@@ -192,23 +189,19 @@ class Runner(Generic[_S]):
         return await wait(self._named.fixed.forget())
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self._named}>"
+        return f"<Job {self._named}>"
 
-    def __call__(self, job: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, Ran[_R] | _S]]:
+    def __call__(self, job: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, Ran[_R] | Skipped]]:
         """Decorates a function, so that each call goes through `run`."""
         check_decorated(job, is_async=True, is_strict=self._named.is_strict)
         job_for = self._named.for_calls_of(job)
         db_for = for_calls_of(self._db, job)
 
         @self._named.wraps(job)
-        async def run(*args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | _S:
+        async def run(*args: _P.args, **kwargs: _P.kwargs) -> Ran[_R] | Skipped:
             return await self._run(job_for(args, kwargs).fixed, db_for(args, kwargs), lambda _: job(*args, **kwargs))
 
         return run
-
-
-class Job(Runner[Skipped]):
-    """A job, as `leasehold.Job` is. A loss or `at_most` cancels its function, and `run` then raises `LeaseLost`."""
 
     async def schedule(
         self,
@@ -261,7 +254,7 @@ class Job(Runner[Skipped]):
         try:
             while not stop.is_set() and (run := await wait(schedule.next_run())) is not None:
                 try:
-                    await (self._perform("job", run, job) if self._db is None else _perform_in(self._db, run, job))
+                    await (self._perform(run, job) if self._db is None else _perform_in(self._db, run, job))
                 except Exception as error:
                     _jobs.outlast(run, error)
                 # The job may have swallowed a cancellation, or turned it into another exception.
@@ -270,10 +263,3 @@ class Job(Runner[Skipped]):
         finally:
             if not stopper.get_loop().is_closed():
                 stopper.cancel()
-
-
-class Once(Runner[AlreadyDone | InProgress]):
-    """Older API: use `Job` or `Idempotent` instead.
-
-    A job that one caller runs, however many ask for it. It can also decorate a function.
-    """

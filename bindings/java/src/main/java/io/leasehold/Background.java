@@ -32,7 +32,7 @@ final class Background {
 
     /** Loads what the end of a lease or a client needs. A server may close the class loader right after the client. */
     static void loadClasses() {
-        List.of(Callbacks.class, Errors.class, Grant.class, JobResult.class, LeaseLostException.class, OnceResult.class,
+        List.of(Callbacks.class, Errors.class, Grant.class, JobResult.class, LeaseLostException.class,
                 Runner.class, Stops.class, ThreadHolds.class, ConfigException.class, StoreException.class,
                 LeaseLostAfterCommitException.class, ResultFormat.class, RoundTrip.class)
                 .forEach(Class::getNestMembers);

@@ -127,8 +127,7 @@ public final class Job {
      *   <li>An {@link Error} is thrown at once, and only a standby elsewhere retries the run.
      *   <li>So is an exception after an interrupt or a cancellation by other code, or while the JVM exits. A standby
      *       then takes over without using a retry.
-     *   <li>A call that {@linkplain JobResult.Skipped#hasGivenUp gives up} is skipped with the reason {@code COOLDOWN},
-     *       and its note says why.
+     *   <li>A call that gives up is skipped with the reason {@link JobResult.Reason#GAVE_UP}, and its note says why.
      *   <li>If the work succeeds while the store is down, the call tries to write the marker for the standby time, and
      *       then throws {@link StoreException}. An interrupt, a cancellation or any shutdown shortens that to one TTL.
      *   <li>If the client is closed during the standby, the call throws {@link ConfigException}, or the exception of

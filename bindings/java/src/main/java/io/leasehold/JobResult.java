@@ -23,12 +23,17 @@ public sealed interface JobResult<T> {
     enum Reason {
         /** Another run holds the lock, or held it for the whole wait. */
         HELD,
-        /** The lock is in cooldown, as after a run with {@link Job#atLeast}; or see {@link Skipped#hasGivenUp}. */
+        /** The lock is in cooldown, as after a run with {@link Job#atLeast}. */
         COOLDOWN,
         /** {@code leasehold pause} has paused the job. */
         PAUSED,
         /** The job has already succeeded in this period, or for this key. */
-        DONE
+        DONE,
+        /**
+         * A {@linkplain Job#standby standby} has ended although the work may not be done: no attempt is left, an
+         * operator has broken the last run, or a later period has begun to run. {@link Skipped#note} says which.
+         */
+        GAVE_UP
     }
 
     /**
@@ -38,7 +43,6 @@ public sealed interface JobResult<T> {
      */
     final class Skipped<T> implements JobResult<T> {
         private final Reason reason;
-        private final boolean hasGivenUp;
         private final Optional<Holder> holder;
         private final Optional<String> by;
         private final Optional<String> note;
@@ -46,10 +50,7 @@ public sealed interface JobResult<T> {
         private final Duration age;
 
         Skipped(Reply reply) {
-            String word = reply.text();
-            hasGivenUp = word.equals("gave_up");
-            // A new constant would break the exhaustive switches of released programs.
-            reason = hasGivenUp ? Reason.COOLDOWN : Reason.valueOf(word.toUpperCase(Locale.ROOT));
+            reason = Reason.valueOf(reply.text().toUpperCase(Locale.ROOT));
             holder = Holder.readOptional(reply);
             by = reply.list(Reply::text).stream().findFirst();
             note = reply.list(Reply::text).stream().findFirst();
@@ -60,7 +61,6 @@ public sealed interface JobResult<T> {
         /** Describes a job whose row in the database says that it is done. */
         Skipped(String doneBy) {
             reason = Reason.DONE;
-            hasGivenUp = false;
             holder = Optional.empty();
             by = Optional.of(doneBy);
             note = Optional.empty();
@@ -71,16 +71,6 @@ public sealed interface JobResult<T> {
         /** {@return why} */
         public Reason reason() {
             return reason;
-        }
-
-        /**
-         * Returns whether a {@linkplain Job#standby standby} has ended although the work may not be done: no attempt is
-         * left, an operator has broken the last run, or a later period has begun to run.
-         *
-         * @return whether it has; {@link #reason} is then {@link Reason#COOLDOWN}, and {@link #note} says why
-         */
-        public boolean hasGivenUp() {
-            return hasGivenUp;
         }
 
         /** {@return the holder of the lock, if there is one and it is known} */
@@ -110,7 +100,7 @@ public sealed interface JobResult<T> {
 
         @Override
         public String toString() {
-            if (hasGivenUp) {
+            if (reason == Reason.GAVE_UP) {
                 return "Skipped[gave up: " + note.orElse("") + "]";
             }
             return "Skipped[" + reason + holder.map(Holder::toString).or(() -> by).map(" by "::concat).orElse("") + "]";

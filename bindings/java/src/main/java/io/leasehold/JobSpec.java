@@ -11,7 +11,7 @@ import java.util.Optional;
 /** The description of a job of any kind. {@code job.rs} reads it, with the names of both enums. */
 record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object> options) {
     /** Which keys of the configuration apply. */
-    enum Rules { ALL, ONCE, SHEDLOCK }
+    enum Rules { ALL, SHEDLOCK }
 
     enum Option {
         PERIOD, KEY, ZONE, ON_FAIL, AFTER, TOLERANCE, WAIT, AT_LEAST, AT_MOST, OVERDUE, REMEMBER, RESPECT_PAUSES,

@@ -194,32 +194,6 @@ public final class Leasehold implements AutoCloseable {
     }
 
     /**
-     * Older API: use {@link #idempotent} instead.
-     *
-     * <p>Returns a job that succeeds once. Its marker is that of {@code leasehold run KEY --once-key done}.
-     *
-     * @param key its name
-     * @return the job
-     */
-    public Once once(String key) {
-        return new Once(spec(JobSpec.Rules.ONCE, key));
-    }
-
-    /**
-     * Older API: use {@link #job} with {@link Job#period} instead.
-     *
-     * <p>Returns a job that succeeds once per period.
-     *
-     * @param period {@code hourly}, {@code daily}, {@code weekly}, {@code monthly}, a duration, or a cron
-     *     expression of five fields, or six with seconds first
-     * @param name the job's name
-     * @return the job
-     */
-    public Once oncePer(String period, String name) {
-        return new Once(spec(JobSpec.Rules.ONCE, name).with(JobSpec.Option.PERIOD, period));
-    }
-
-    /**
      * Reads the state of a lock.
      *
      * @param name its name

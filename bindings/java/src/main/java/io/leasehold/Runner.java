@@ -151,11 +151,6 @@ final class Runner {
         }
     }
 
-    /** Returns whether a result stands for work that is still to come. */
-    static boolean isUnfinished(Object value) {
-        return value instanceof Future<?> future && !future.isDone() || isLazy(value);
-    }
-
     private static Object asFuture(Object value) {
         return value instanceof CompletionStage<?> stage ? stage.toCompletableFuture() : value;
     }

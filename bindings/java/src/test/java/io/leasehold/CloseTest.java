@@ -38,7 +38,7 @@ class CloseTest extends WithClients {
         ShedLockRun shedLock = ShedLockRun.begin(client, "shedlock", SHORT, ZERO, Optional.empty()).orElseThrow();
         List<Future<?>> running = List.of(
                 client.job("job").key("1").ttl(SHORT).runAsync(run -> work.run(run.lease())),
-                inThread(() -> client.once("once").ttl(SHORT).run(work::run)),
+                inThread(() -> client.job("blocking").key("1").ttl(SHORT).run(run -> work.run(run.lease()))),
                 client.lock(name).ttl(SHORT).runAsync(work),
                 inThread(() -> {
                     try (Lease lease = client.lock("block").ttl(SHORT).acquire()) {
@@ -73,7 +73,7 @@ class CloseTest extends WithClients {
         }
         assertThat(other.list("")).isEmpty();
         assertThat(other.job("job").key("1").run(run -> 0)).isInstanceOf(JobResult.Skipped.class);
-        assertThat(other.once("once").run(lease -> 0)).isInstanceOf(OnceResult.AlreadyDone.class);
+        assertThat(other.job("blocking").key("1").run(run -> 0)).isInstanceOf(JobResult.Skipped.class);
         assertThat(history("job")).startsWith("ok");
         assertThat(history("shedlock")).containsExactly("ok");
     }

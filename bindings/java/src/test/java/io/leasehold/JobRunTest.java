@@ -176,18 +176,6 @@ class JobRunTest extends WithClients {
     }
 
     @Test
-    void oncePerIsRecordedAndObeysAPauseOnlyOnRequest() throws Exception {
-        Once once = client.oncePer(PERIOD, "x");
-        cli("pause", "x", "--for=10m");
-        assertThat(once.respectPauses(true).run(lease -> 1)).isInstanceOf(OnceResult.InProgress.class);
-        assertThrows(IOException.class, () -> once.run(lease -> {
-            throw new IOException();
-        }));
-        assertThat(once.run(lease -> 1)).isEqualTo(client.once("x").run(lease -> 1));
-        assertThat(history("x")).containsExactly("failed java.io.IOException", "ok");
-    }
-
-    @Test
     void anIgnoredNamespaceIsLogged() throws Exception {
         List<String> command = Child.jvmCommand(List.of(), Connect.class, url);
         try (Child child = new Child(directory, Map.of("LEASEHOLD_NAMESPACE", "staging"), command)) {

@@ -10,9 +10,9 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
-import io.leasehold.OnceResult.AlreadyDone;
-import io.leasehold.OnceResult.InProgress;
-import io.leasehold.OnceResult.Ran;
+import io.leasehold.JobResult.Ran;
+import io.leasehold.JobResult.Reason;
+import io.leasehold.JobResult.Skipped;
 import io.leasehold.support.Child;
 import io.leasehold.support.WithClients;
 import java.io.IOException;
@@ -27,24 +27,28 @@ class JobTest extends WithClients {
     /** A period of four years, so that no test crosses its end. */
     private static final String LEAP_DAYS = "0 0 29 2 *";
 
+    private static Reason skipReason(Job job) throws InterruptedException {
+        return ((Skipped<String>) job.run(run -> "twice")).reason();
+    }
+
     @Test
     void onlyASuccessIsRemembered() throws Exception {
-        Once once = client.once("migrate:42");
-        assertThrows(IOException.class, () -> once.run(lease -> {
+        Job job = client.job("migrate").key("42");
+        Job elsewhere = other.job("migrate").key("42");
+        assertThrows(IOException.class, () -> job.run(run -> {
             throw new IOException();
         }));
-        OnceResult<OnceResult<String>> outer = once.run(lease -> other.once("migrate:42").run(inner -> "twice"));
-        assertThat(((Ran<OnceResult<String>>) outer).value()).isInstanceOf(InProgress.class);
-        assertThat(other.once("migrate:42").run(lease -> "twice")).isInstanceOf(AlreadyDone.class);
-        assertThat(once.forget()).isTrue();
-        assertThat(once.run(lease -> "again")).isEqualTo(new Ran<>("again"));
+        assertThat(job.run(run -> skipReason(elsewhere))).isEqualTo(new Ran<>(Reason.HELD));
+        assertThat(skipReason(elsewhere)).isEqualTo(Reason.DONE);
+        assertThat(job.forget()).isTrue();
+        assertThat(job.run(run -> "again")).isEqualTo(new Ran<>("again"));
     }
 
     @Test
     void aWaiterTakesOverFromAFailedRun() throws Exception {
-        CompletableFuture<Future<OnceResult<String>>> waiter = new CompletableFuture<>();
-        assertThrows(IOException.class, () -> client.once("a").run(lease -> {
-            waiter.complete(inThread(() -> other.once("a").waitFor(TIMEOUT).run(second -> "second")));
+        CompletableFuture<Future<JobResult<String>>> waiter = new CompletableFuture<>();
+        assertThrows(IOException.class, () -> client.job("a").key("1").run(run -> {
+            waiter.complete(inThread(() -> other.job("a").key("1").waitFor(TIMEOUT).run(second -> "second")));
             awaitWaiters("a", 1);
             throw new IOException();
         }));
@@ -53,31 +57,31 @@ class JobTest extends WithClients {
 
     @Test
     void aJobThatLostItsLeaseIsNotDone() throws Exception {
-        Once once = client.once("a").ttl(SHORT);
-        assertThrows(LeaseLostException.class, () -> once.run(lease -> {
-            other.breakLease("a", lease.token());
-            until(() -> !lease.isValid());
+        Job job = client.job("a").key("1").ttl(SHORT);
+        assertThrows(LeaseLostException.class, () -> job.run(run -> {
+            other.breakLease("a", run.lease().token());
+            until(() -> !run.lease().isValid());
             return null;
         }));
-        assertThat(once.waitFor(TIMEOUT).run(lease -> 1)).isEqualTo(new Ran<>(1));
+        assertThat(job.waitFor(TIMEOUT).run(run -> 1)).isEqualTo(new Ran<>(1));
     }
 
     @Test
     void sharesMarkersWithTheCommand() throws Exception {
         String period = LEAP_DAYS;
-        assertThat(client.oncePer(period, "report").zone(ZoneOffset.UTC).run(lease -> 1)).isEqualTo(new Ran<>(1));
+        assertThat(client.job("report").period(period).zone(ZoneOffset.UTC).run(run -> 1)).isEqualTo(new Ran<>(1));
         try (Child run = Child.cli(
                 directory, "run", "--store", url, "--once", period, "--tz", "UTC", "report", "--", "touch", "ran")) {
             run.succeed();
         }
         assertThat(directory.resolve("ran")).doesNotExist();
-        assertThat(assertThrows(ConfigException.class, () -> client.oncePer("report", "daily").run(lease -> 1)))
-                .hasMessageContaining("oncePer(\"daily\", NAME)");
+        assertThat(assertThrows(ConfigException.class, () -> client.job("daily").period("report").run(run -> 1)))
+                .hasMessageContaining("is not a period");
     }
 
     @Test
-    void aJobWithoutAPeriodSharesTheKeyDone() throws Exception {
-        client.once("migrate").run(lease -> 1);
+    void sharesTheMarkerOfAKeyWithTheCommand() throws Exception {
+        client.job("migrate").key("done").run(run -> 1);
         try (Child run = Child.cli(
                 directory, "run", "--store", url, "--once-key", "done", "migrate", "--", "touch", "ran")) {
             run.succeed();
@@ -87,12 +91,12 @@ class JobTest extends WithClients {
 
     @Test
     void anOffsetIsTheSameZoneAsItsRegion() throws Exception {
-        Once once = client.oncePer(LEAP_DAYS, "report");
+        Job job = client.job("report").period(LEAP_DAYS);
         Map<String, String> regions =
                 Map.of("+09:00", "Asia/Tokyo", "GMT-5", "America/Panama", "GMT+05:30", "Asia/Kolkata");
         regions.forEach((offset, region) -> {
-            assertDoesNotThrow(() -> once.zone(ZoneId.of(offset)).run(lease -> 1));
-            assertThat(once.zone(ZoneId.of(region)).forget()).isTrue();
+            assertDoesNotThrow(() -> job.zone(ZoneId.of(offset)).run(run -> 1));
+            assertThat(job.zone(ZoneId.of(region)).forget()).isTrue();
         });
     }
 

@@ -119,11 +119,11 @@ class LoginTest {
     static final class RunsPeriods {
         public static void main(String[] args) throws Exception {
             try (Leasehold client = Leasehold.connect("memory:")) {
-                client.oncePer("daily", "report").run(lease -> null);
-                client.oncePer("daily", "report").run(lease -> null);
+                client.job("report").period("daily").run(run -> null);
+                client.job("report").period("daily").run(run -> null);
                 client.job("cron").period("0 2 * * *").run(run -> null);
-                client.oncePer("hourly", "unaffected").run(lease -> null);
-                client.oncePer("weekly", "chosen").zone(ZoneId.of("UTC")).run(lease -> null);
+                client.job("unaffected").period("hourly").run(run -> null);
+                client.job("chosen").period("weekly").zone(ZoneId.of("UTC")).run(run -> null);
             }
         }
     }

@@ -33,11 +33,9 @@ class MessagesTest extends WithClients {
 
     @Test
     void aMisspeltPeriodNamesNoFlag() {
-        for (Executable call : List.<Executable>of(
-                () -> client.oncePer("dayly", "a").run(lease -> null),
-                () -> client.job("a").period("dayly").run(run -> null))) {
-            assertThat(assertThrows(ConfigException.class, call).hint()).isEqualTo("did you mean daily?");
-        }
+        Job misspelt = client.job("a").period("dayly");
+        assertThat(assertThrows(ConfigException.class, () -> misspelt.run(run -> null)).hint())
+                .isEqualTo("did you mean daily?");
     }
 
     @Test

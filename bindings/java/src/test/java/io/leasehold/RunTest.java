@@ -110,14 +110,15 @@ class RunTest extends WithClients {
     void aJobThatEndsItsOwnLeaseIsStillDone() throws Exception {
         String name = newName();
         Warnings warnings = new Warnings(name);
-        assertThat(client.once(name).run(lease -> {
-            try (lease) {
+        assertThat(client.job(name).key("1").run(run -> {
+            try (Lease lease = run.lease()) {
                 lease.check();
             }
             return isFree(name);
-        })).isEqualTo(new OnceResult.Ran<>(false));
+        })).isEqualTo(new JobResult.Ran<>(false));
         assertThat(warnings.all()).isEmpty();
-        assertThat(other.once(name).run(lease -> 0)).isInstanceOf(OnceResult.AlreadyDone.class);
+        assertThat(((JobResult.Skipped<?>) other.job(name).key("1").run(run -> 0)).reason())
+                .isEqualTo(JobResult.Reason.DONE);
 
         client.job(name).run(run -> {
             run.lease().release();
@@ -126,13 +127,5 @@ class RunTest extends WithClients {
         });
         assertThat(warnings.all()).singleElement().asString().contains("LH0582");
         assertThat(other.inspect(name).cooldown()).isPresent();
-    }
-
-    @Test
-    void onceWarnsOfWorkThatItDoesNotWaitFor() throws Exception {
-        String name = newName();
-        Warnings warnings = new Warnings(name);
-        client.once(name).run(lease -> new CompletableFuture<>());
-        assertThat(warnings.contain("use client.job")).isTrue();
     }
 }

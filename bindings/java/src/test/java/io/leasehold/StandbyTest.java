@@ -122,7 +122,6 @@ class StandbyTest extends WithClients {
         assertThat(retryingSlowly(other, "overtaken").run(JobRun::attempt)).isEqualTo(new Ran<>(2));
         Skipped<Integer> skip = (Skipped<Integer>) result(failed);
         assertThat(skip.reason()).isEqualTo(Reason.DONE);
-        assertThat(skip.hasGivenUp()).isFalse();
     }
 
     @Test

@@ -55,7 +55,7 @@ class StoresTest {
     @ParameterizedTest
     @MethodSource("io.leasehold.support.Environment#urls")
     void everyPrimitiveWorksOnASmallStack(String url) throws Exception {
-        FutureTask<OnceResult<Long>> task = new FutureTask<>(() -> {
+        FutureTask<JobResult<Long>> task = new FutureTask<>(() -> {
             try (Leasehold client = Leasehold.builder().url(url).namespace(Environment.newName()).connect()) {
                 ReentrantReadWriteLeaseLock both = client.lock("config").reentrantReadWrite();
                 both.writeLock().lock();
@@ -66,13 +66,13 @@ class StoresTest {
                 client.semaphore("permits", 2).acquire().release();
                 client.lockAll("a", "b").acquire(TIMEOUT).release();
                 client.election("leader").campaign().close();
-                return client.oncePer("daily", "job").run(Lease::check);
+                return client.job("job").period("daily").run(JobRun::check);
             }
         });
         // Rust code that overflows a thread's stack would crash the JVM. The tests' unoptimised library needs about
         // 300 KB for a job, and an optimised one less than 160 KB.
         new Thread(null, task, "small", 384 * 1024).start();
-        assertThat(result(task)).isInstanceOf(OnceResult.Ran.class);
+        assertThat(result(task)).isInstanceOf(JobResult.Ran.class);
     }
 
     @Test

@@ -139,7 +139,7 @@ class TransactionTest extends WithContext {
                 transaction.executeWithoutResult(status -> client.lock(name).tryAcquire().orElseThrow().close());
             }
             transaction.executeWithoutResult(status -> {
-                assertThatNoException().isThrownBy(() -> client.once("welcome").run(lease -> 1));
+                assertThatNoException().isThrownBy(() -> client.job("welcome").key("1").run(run -> 1));
                 assertThatNoException().isThrownBy(() -> client.job("report").run(run -> 1));
                 assertThatNoException().isThrownBy(() -> client.lock("scoped").run(Duration.ZERO, lease -> 1));
                 Lock lock = client.lock("entered").reentrant();
@@ -155,7 +155,7 @@ class TransactionTest extends WithContext {
     @Test
     void theRightOrderGivesNoWarning(CapturedOutput output) {
         with((counter, transaction) -> {
-            client.once("welcome").run(lease -> transaction.execute(status -> counter.read()));
+            client.job("welcome").key("1").run(run -> transaction.execute(status -> counter.read()));
             try (Lease lease = client.lock("counter").acquire()) {
                 transaction.execute(status -> lease.check());
             }
