@@ -114,23 +114,3 @@ fn run_group(job: &mut Job, members: &'static [Part]) -> Result<bool> {
     }
     Ok(passed)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const RELEASED_NAMES: &str = "\
-        bank cancelled-redis cluster cold conformance day faults-etcd faults-mysql faults-postgres \
-        faults-redis faults-zookeeper features fight foreign foreign-release fuzz handover job-simulation \
-        known-bugs list models museum mutants once overhead planted points primitives quorum quorum-dead \
-        sentinel simulation soak split waiting wrappers";
-
-    #[test]
-    fn released_names_are_accepted() {
-        for name in RELEASED_NAMES.split(' ') {
-            <crate::Cli as clap::Parser>::try_parse_from(["cargo xtask", "prove", name]).unwrap();
-            assert!(CATALOG.find(name).is_ok(), "{name}");
-        }
-        assert_eq!(CATALOG.find("museum").unwrap().name, "known-bugs");
-    }
-}

@@ -65,16 +65,6 @@ macro_rules! cases {
 }
 pub(crate) use cases;
 
-/// Lists the released name of each renamed case, with its present name.
-fn renamed() -> impl Iterator<Item = (&'static str, &'static str)> {
-    include_str!("cases/renamed.txt").lines().skip(1).filter_map(|line| line.split_once(' '))
-}
-
-/// Returns the present name of a case.
-pub(crate) fn present_name(name: &'static str) -> &'static str {
-    renamed().find(|(old, _)| *old == name).map_or(name, |(_, new)| new)
-}
-
 /// Returns all cases.
 pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
     let all: [&[Case]; _] = [
@@ -133,14 +123,6 @@ mod tests {
                 all().any(|case| case.clause() == Some(clause)),
                 "clause {clause} of the contract has no case"
             );
-        }
-    }
-
-    #[test]
-    fn released_names_lead_to_a_case() {
-        assert_eq!(present_name("close_gives_nothing_back"), "close_releases_no_lease");
-        for (old, new) in renamed() {
-            assert!(all().any(|case| case.name == new) && all().all(|case| case.name != old), "{old}");
         }
     }
 

@@ -106,13 +106,6 @@ impl Chaos {
         self.plan().injected
     }
 
-    /// The released name of [`injected`](Self::injected).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn befell(&self) -> u64 {
-        self.injected()
-    }
-
     fn plan(&self) -> std::sync::MutexGuard<'_, Plan> {
         self.plan.lock().ignore_poison()
     }

@@ -128,10 +128,6 @@ fn mutate(seeds: &[Vec<u8>], rng: &mut Rng) -> Vec<u8> {
     input
 }
 
-// Released names. They are not deprecated, because users build with `-D warnings`.
-#[doc(hidden)]
-pub use self::check as hold;
-
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};

@@ -152,7 +152,3 @@ async fn wait_and_release(store: &dyn Store, share: LockMode, counts: &RequestCo
     }
     end(store, &claim).await;
 }
-
-// Released names. They are not deprecated, because users build with `-D warnings`.
-#[doc(hidden)]
-pub use self::{RequestCounts as Asked, TIMEOUT as PATIENCE, count_queue_requests as asked_by_a_line};

@@ -61,10 +61,3 @@ pub const CLAUSES: u8 = 20;
 pub fn main(name: &str, subject: impl Subject) -> ExitCode {
     Suite::new(name, subject).main()
 }
-
-// Released names. They are not deprecated, because users build with `-D warnings`.
-#[doc(hidden)]
-pub use self::{
-    CLAUSES as LINES, EventKind as Happened, FaultRates as Odds, InjectedFault as Mishap,
-    MinActivity as Least, direct as by_hand,
-};

@@ -5,9 +5,6 @@
 //! empty, and the variable is never read. `cargo xtask test --full` runs each mutant against the tests that
 //! must catch it.
 
-#[cfg(any(test, leasehold_faults))]
-mod renamed;
-
 /// One mutant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Planted {
@@ -159,7 +156,7 @@ pub const PLANTED: &[Planted] = planted! {
     "guard_kills_only_process_group": "processes that left the command's process group are killed too",
 };
 
-/// Returns whether the named mutant is active in this process. Accepts former names too.
+/// Returns whether the named mutant is active in this process.
 ///
 /// # Panics
 ///
@@ -168,17 +165,9 @@ pub const PLANTED: &[Planted] = planted! {
 #[must_use]
 pub fn picked(name: &str) -> bool {
     use std::sync::OnceLock;
-    static PICKED: OnceLock<Option<&'static str>> = OnceLock::new();
-    let mutant = find(name);
-    assert!(mutant.is_some(), "{name} is not in the table of planted faults");
-    *PICKED.get_or_init(|| find(&std::env::var("LEASEHOLD_FAULT").ok()?)) == mutant
-}
-
-/// Returns the current name of the mutant with this current or former name.
-#[cfg(leasehold_faults)]
-fn find(name: &str) -> Option<&'static str> {
-    let mut names = PLANTED.iter().map(|planted| planted.name);
-    names.find(|current| *current == name).or_else(|| renamed::current_name(name))
+    static PICKED: OnceLock<Option<String>> = OnceLock::new();
+    assert!(PLANTED.iter().any(|mutant| mutant.name == name), "{name} is not in the table of planted faults");
+    PICKED.get_or_init(|| std::env::var("LEASEHOLD_FAULT").ok()).as_deref() == Some(name)
 }
 
 /// Evaluates to whether the named [mutant](mod@crate::fault) is active. Expands to `false` in normal builds.

@@ -20,7 +20,6 @@
 mod admission;
 mod claim;
 mod code;
-mod compat;
 mod cooldown;
 mod counter;
 pub mod encoding;
@@ -83,16 +82,3 @@ pub use sys::LivenessHandle;
 pub use time::{Backoff, BootTime, Clock, RoundTrip, ServerTime, StopDeadlines, margin, valid_until};
 pub use token::{Cursor, Token};
 pub use url::{Endpoint, Scheme, Secret, StoreUrl, UrlError, redact};
-
-// Released names. They are not deprecated, because users build with `-D warnings`.
-#[doc(hidden)]
-pub use self::{
-    BatchResult as Together, BatchState as Joint, ClaimStatus as Standing, Cooldown as Closure,
-    LockDelay as Aftermath, LockMode as Share, LockModeError as ShareError, LockModeSupport as Shares,
-    MAX_DURATION as MOST_LASTING, MAX_HANDOFF_TIME as HAND_ON_FOR, Marker as Mark, MarkerKind as MarkKind,
-    MarkerOutcome as MarkOutcome, Notification as Word, NotificationCounts as Told, Queue as Line,
-    QueueEntry as Member, QueuePolicy as Turn, Readiness as Ruling, Rejection as Overruled,
-    ReleaseMode as Leave, StopDeadlines as Timetable, StoredCooldown as Shut, Subscription as Listening,
-    SuspectedLoss as Doubt, TOMBSTONE_TTL as TOMBSTONE_LIFE, TokenSource as Minting,
-    WAITER_TTL as PLACE_LIFE, WaiterRegistry as Waits, WaiterTag as Called, encoding as words,
-};

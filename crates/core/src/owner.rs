@@ -34,9 +34,6 @@ impl Note {
     /// The maximum length of a note, in bytes.
     pub const MAX_BYTES: usize = 1000;
 
-    // The released name.
-    #[doc(hidden)]
-    pub const MOST_BYTES: usize = Self::MAX_BYTES;
     /// The empty note.
     pub const NONE: Self = Self(None);
 

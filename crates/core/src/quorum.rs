@@ -186,10 +186,6 @@ pub fn renewal_outcome(nodes: usize, votes: &[RenewalVote]) -> RenewalOutcome {
     if votes.len() < nodes { RenewalOutcome::Open } else { RenewalOutcome::Unknown }
 }
 
-// Released names. They are not deprecated, because users build with `-D warnings`.
-#[doc(hidden)]
-pub use self::{RenewalOutcome as Upshot, RenewalVote as Word, renewal_outcome as upshot};
-
 #[cfg(test)]
 mod tests {
     use super::*;

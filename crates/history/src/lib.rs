@@ -25,7 +25,3 @@ pub use file::{FileError, HistoryWriter, read_history};
 pub use record::{DELIVERED_LOST, EventKind, FaultKind, Record, RecordError};
 pub use recorder::Recorder;
 pub use violation::{ClaimKey, Violation};
-
-// Released names. They are not deprecated, because users build with `-D warnings`.
-#[doc(hidden)]
-pub use self::{EventKind as Happened, MinActivity as Least};

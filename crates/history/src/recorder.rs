@@ -35,12 +35,6 @@ impl Recorder {
         at
     }
 
-    /// The released name of [`record`](Self::record).
-    #[doc(hidden)]
-    pub fn tell(&self, process: u32, claim: u64, what: EventKind) -> BootTime {
-        self.record(process, claim, what)
-    }
-
     /// Records an attempt to acquire `claim`.
     pub fn asked(&self, process: u32, number: u64, attempt: u32, claim: &Claim) {
         let Claim { name, share, turn, .. } = claim;

@@ -36,7 +36,6 @@
 
 mod builder;
 mod client;
-mod compat;
 mod election;
 mod fallback;
 mod idempotent;
@@ -80,12 +79,6 @@ pub use reentrant::Scope;
 pub use rwlock::RwLock;
 pub use term::Term;
 pub use transfer::HandOver;
-
-// Released names.
-#[doc(hidden)]
-pub use self::{
-    FailOpenLock as OpenLock, FallbackLease as Backed, FallbackLock as BackedLock, LockPair as Both,
-};
 
 /// Blocks this thread until the future completes.
 fn wait<T>(future: impl Future<Output = T>) -> T {

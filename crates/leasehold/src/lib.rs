@@ -85,7 +85,6 @@
 #![deny(unsafe_code)]
 
 // Layers, from top to bottom. A module imports only from those below it.
-mod compat;
 
 pub mod backend;
 
@@ -176,15 +175,6 @@ pub use store::quorum::{Quorum, QuorumBuilder};
 pub use telemetry::event::{DeadlockedWaiter, Event, Observer};
 #[cfg(feature = "metrics")]
 pub use telemetry::metrics::Metrics;
-
-// Released names. They are not deprecated, because users build with `-D warnings`.
-#[doc(hidden)]
-pub use self::{
-    Baseline as Bare, Cooldown as Closure, DeadlockedWaiter as Stuck, FailOpenLock as OpenLock,
-    FailOpenRun as OpenRun, FallbackLease as Backed, FallbackLock as BackedLock, LockMode as Share,
-    LockModeSupport as Shares, LockPair as Both, Marker as Mark, MarkerKind as MarkKind,
-    MarkerOutcome as MarkOutcome, StopDeadlines as Timetable, TokenSource as Minting,
-};
 
 /// Runs an async doctest.
 #[doc(hidden)]

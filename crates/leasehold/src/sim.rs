@@ -62,9 +62,6 @@ use crate::client::builder::Builder;
 use crate::engine::shared::idle::IdleCounter;
 use crate::lease::Lease;
 pub use fault_store::{FaultStore, InjectedFault};
-// Released names.
-#[doc(hidden)]
-pub use self::{FaultStore as Wire, InjectedFault as Mishap};
 
 /// The name of the host behind [`Sim::client`].
 const DEFAULT_HOST: &str = "a";

@@ -180,15 +180,6 @@ impl ContenderArgs {
         }
     }
 
-    /// The released name of [`contend`](Self::contend).
-    #[doc(hidden)]
-    pub async fn fight(
-        &self,
-        open: impl AsyncFn(Arc<FileRecorder>) -> Result<Leasehold, BoxError>,
-    ) -> Result<(), BoxError> {
-        self.contend(open).await
-    }
-
     fn open_recorder(&self, clock: &Clock) -> io::Result<FileRecorder> {
         let writer = Mutex::new(HistoryWriter::open(&self.history)?);
         Ok(FileRecorder {
@@ -247,10 +238,6 @@ async fn release(lease: Lease, recorder: &FileRecorder) -> Result<(), Error> {
     }
     Ok(())
 }
-
-// Released names. They are not deprecated, because users build with `-D warnings`.
-#[doc(hidden)]
-pub use self::{ContenderArgs as Part, FileRecorder as Diary};
 
 #[cfg(test)]
 mod tests {

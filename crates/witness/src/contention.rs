@@ -391,7 +391,3 @@ async fn orphans(client: &Leasehold, test: &ContentionTest) -> Result<usize, Box
         clock.sleep_until(clock.now().after(Duration::from_millis(20))).await;
     }
 }
-
-// Released names. They are not deprecated, because users build with `-D warnings`.
-#[doc(hidden)]
-pub use self::{ContentionResult as Fought, ContentionTest as Fight, run as fight};

@@ -64,10 +64,6 @@ pub fn quantile(sorted: &[Duration], fraction: f64) -> Duration {
     sorted.get(index).copied().unwrap_or_default()
 }
 
-// Released names. They are not deprecated, because users build with `-D warnings`.
-#[doc(hidden)]
-pub use self::takeovers as after_deaths;
-
 #[cfg(test)]
 mod tests {
     use leasehold_core::Token;

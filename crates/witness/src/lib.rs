@@ -24,10 +24,3 @@ pub use worker::{Worker, Workload};
 
 /// A boxed error.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
-
-// Released names. They are not deprecated, because users build with `-D warnings`.
-#[doc(hidden)]
-pub use self::{
-    BoxError as Trouble, MemoryRecorder as Pen, Worker as Fighter, Workload as Ground, WriteTotals as Books,
-    contention as fight, latency as handover,
-};

@@ -192,10 +192,4 @@ impl Worker {
         }
         Ok(())
     }
-
-    /// The released name of [`contend`](Self::contend).
-    #[doc(hidden)]
-    pub async fn fight(&self, client: &Leasehold) -> Check {
-        self.contend(client).await
-    }
 }

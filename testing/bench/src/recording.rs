@@ -11,7 +11,7 @@ use leasehold::{Clock, Leasehold};
 use leasehold_core::StoreUrl;
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_harness::BoxError;
-use leasehold_redis::{Dial, RedisStore, Wire};
+use leasehold_redis::{Dial, RedisStore, Transport};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Value};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -172,7 +172,7 @@ struct Recorder(Arc<Mutex<Vec<u8>>>);
 
 #[async_trait]
 impl Dial for Recorder {
-    async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Wire>> {
+    async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Transport>> {
         let stream = TcpStream::connect((host, port)).await?;
         stream.set_nodelay(true)?;
         Ok(Box::new(RecordingStream { stream, sent: self.0.clone() }))

@@ -1,6 +1,6 @@
 //! The subcommands: long runs for `cargo xtask prove` and `measure`, and the child processes that workloads start.
 //!
-//! The variant names are the subcommand names, which `xtask` and the workloads use. The aliases are former names.
+//! The variant names are the subcommand names, which `xtask` and the workloads use.
 
 mod application;
 mod bank;
@@ -39,27 +39,18 @@ pub(crate) enum Command {
     /// Runs a generated application for each line of input.
     Application,
     Bank(bank::Arguments),
-    #[command(alias = "teller")]
     BankWorker(bank_worker::Arguments),
     Cancelled(cancelled::Arguments),
     Contender(contender::Arguments),
-    #[command(alias = "fight")]
     Contention(contention::Arguments),
-    #[command(alias = "inside")]
     CriticalSection(critical_section::Arguments),
     Faults(faults::Arguments),
-    #[command(alias = "handover")]
     Handoff(handoff::Arguments),
-    #[command(alias = "beat")]
     Heartbeat(heartbeat::Arguments),
-    #[command(alias = "foreign")]
     Interop(interop::Arguments),
-    #[command(alias = "foreign-release")]
     InteropRelease(interop_release::Arguments),
-    #[command(alias = "puppet")]
     LockProcess(lock_process::Arguments),
     Once(once::Arguments),
-    #[command(alias = "doer")]
     OnceWorker(once_worker::Arguments),
     Primitives(primitives::Arguments),
     QuorumDead(quorum_dead::Arguments),
@@ -67,7 +58,6 @@ pub(crate) enum Command {
     ReadmeSample,
     Scenario(scenario::Arguments),
     Soak(soak::Arguments),
-    #[command(alias = "resident")]
     SoakWorker(soak_worker::Arguments),
     Torture(torture::Arguments),
     Waiting(waiting::Arguments),

@@ -31,7 +31,7 @@ const ALL_POINTS_IN: usize = 500;
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 struct Args {
     /// Number of scenarios to run.
-    #[arg(long, alias = "stories", default_value_t = 500)]
+    #[arg(long, default_value_t = 500)]
     scenarios: u64,
     /// Runs scenarios for this many seconds instead.
     #[arg(long, conflicts_with = "scenarios")]
@@ -40,7 +40,7 @@ struct Args {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Runs only the scenario with this seed, and prints its events.
-    #[arg(long, alias = "story", value_name = "SEED")]
+    #[arg(long, value_name = "SEED")]
     replay: Option<u64>,
     /// Prints the result as one line of JSON.
     #[arg(long, requires = "replay")]

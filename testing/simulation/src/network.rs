@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_redis::{Dial, Wire};
+use leasehold_redis::{Dial, Transport};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf, duplex, split};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
@@ -181,7 +181,7 @@ impl Link {
 
 #[async_trait]
 impl Dial for Link {
-    async fn dial(&self, _host: &str, _port: u16) -> io::Result<Box<dyn Wire>> {
+    async fn dial(&self, _host: &str, _port: u16) -> io::Result<Box<dyn Transport>> {
         let made = *self.conditions.borrow();
         self.travel(Direction::ToServer, self.arrival(), made.silences).await;
         let (ours, near) = duplex(BUFFER);

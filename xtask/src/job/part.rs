@@ -12,27 +12,6 @@ pub(crate) const HELP_FOOTER: &str = "\
 A run prints its commit, date, seed and machine, and appends its output to target/xtask/prove-PART.txt. It fails if a \
 result is out of bounds.";
 
-/// The current and the former name of each renamed part. The former name is a hidden alias.
-const ALIASES: &[(&str, &str)] = &[
-    ("cancellation", "cancelled-redis"),
-    ("contention", "fight"),
-    ("etcd", "faults-etcd"),
-    ("handoff", "handover"),
-    ("interop", "foreign"),
-    ("interop-release", "foreign-release"),
-    ("kill-points", "points"),
-    ("known-bugs", "museum"),
-    ("linearizability", "primitives"),
-    ("mutants", "planted"),
-    ("mysql", "faults-mysql"),
-    ("partitions", "split"),
-    ("postgres", "faults-postgres"),
-    ("redis", "faults-redis"),
-    ("redlock", "quorum"),
-    ("redlock-dead-nodes", "quorum-dead"),
-    ("zookeeper", "faults-zookeeper"),
-];
-
 /// One long test or measurement.
 pub(crate) struct Part {
     pub(crate) name: &'static str,
@@ -42,8 +21,7 @@ pub(crate) struct Part {
 
 impl Part {
     fn possible_value(&self) -> PossibleValue {
-        let aliases = ALIASES.iter().filter(|(name, _)| *name == self.name).map(|(_, alias)| *alias);
-        PossibleValue::new(self.name).help(self.about).aliases(aliases)
+        PossibleValue::new(self.name).help(self.about)
     }
 }
 
@@ -60,10 +38,10 @@ impl Catalog {
         PossibleValuesParser::new(self.listed.iter().map(Part::possible_value).chain(hidden))
     }
 
-    /// Finds a part by its name or an alias.
+    /// Finds a part by its name.
     pub(crate) fn find(&self, name: &str) -> Result<&'static Part> {
         let mut parts = self.listed.iter().chain(self.hidden.iter().copied().flatten());
-        parts.find(|part| part.possible_value().matches(name, false)).ok_or_else(|| {
+        parts.find(|part| part.name == name).ok_or_else(|| {
             let names: Vec<&str> = self.listed.iter().map(|part| part.name).collect();
             format!("unknown name {name}; choose from {}", names.join(", ")).into()
         })

@@ -34,7 +34,7 @@ fn store_failures_keep_their_exit_codes() {
     fixture.proxy().set(Mode::Refuse);
     assert_eq!(["fail", "skip", "run"].map(code), [Some(69), Some(0), Some(7)]);
 
-    redis::ask(fixture.server(), &["CONFIG", "SET", "requirepass", "secret"]).unwrap();
+    redis::query(fixture.server(), &["CONFIG", "SET", "requirepass", "secret"]).unwrap();
     let denied = fixture.run(&["--store", &fixture.direct_url(), "run", "a", "--", "true"]);
     assert_eq!(denied.code, Some(77), "{denied:?}");
 }

@@ -52,7 +52,7 @@ pub(crate) fn load(kind: Kind, fixture: &Fixture, dump: &str) {
                 // A marker's age comes from its timestamp only if that is of an earlier Raft term. A new server is in term 2.
                 let timestamp = text.rsplit_once(' ').filter(|_| key.contains("/~time/"));
                 let text = timestamp.map_or_else(|| text.to_owned(), |(time, _term)| format!("{time} 1"));
-                let [key, text] = [key, &text].map(etcd::written);
+                let [key, text] = [key, &text].map(etcd::encode_base64);
                 ask_etcd(fixture, "kv/put", &json!({"key": key, "value": text, "lease": value["lease"]}));
             }
         }
@@ -69,8 +69,8 @@ pub(crate) fn load(kind: Kind, fixture: &Fixture, dump: &str) {
 /// Runs SQL statements as the store's user.
 pub(crate) fn execute(kind: Kind, fixture: &Fixture, sql: &str) {
     match kind {
-        Kind::Postgres => drop(postgres::ask(fixture.server(), &format!("SET ROLE locks; {sql}")).unwrap()),
-        Kind::Mysql => drop(mysql::ask(fixture.server(), sql).unwrap()),
+        Kind::Postgres => drop(postgres::query(fixture.server(), &format!("SET ROLE locks; {sql}")).unwrap()),
+        Kind::Mysql => drop(mysql::query(fixture.server(), sql).unwrap()),
         _ => sqlite(fixture).execute_batch(sql).unwrap(),
     }
 }
@@ -111,14 +111,14 @@ fn save_postgres(fixture: &Fixture) -> Vec<String> {
     for table in SQL_TABLES {
         let insert = format!("INSERT INTO {table} SELECT * FROM json_populate_record(NULL::{table}, %L);");
         let query = format!("SELECT format('{insert}', row_to_json(r)) FROM {table} r");
-        lines.push(postgres::ask(fixture.server(), &query).unwrap());
+        lines.push(postgres::query(fixture.server(), &query).unwrap());
     }
     lines.push("SELECT setval('leasehold_record_id_seq', max(id)) FROM leasehold_record;".to_owned());
     lines
 }
 
 fn save_mysql(fixture: &Fixture) -> Vec<String> {
-    let ask = |sql: String| mysql::ask(fixture.server(), &sql).unwrap();
+    let ask = |sql: String| mysql::query(fixture.server(), &sql).unwrap();
     let mut lines = schema(fixture);
     for table in SQL_TABLES {
         let values = ask(format!(
@@ -170,7 +170,7 @@ fn save_redis(fixture: &Fixture) -> Vec<String> {
 }
 
 fn ask_etcd(fixture: &Fixture, path: &str, request: &Value) -> Value {
-    let body = etcd::ask(fixture.server(), &format!("/v3/{path}"), &request.to_string()).unwrap();
+    let body = etcd::query(fixture.server(), &format!("/v3/{path}"), &request.to_string()).unwrap();
     // The body may be framed as one HTTP chunk.
     let reply: Value =
         serde_json::from_str(&body[body.find('{').unwrap()..=body.rfind('}').unwrap()]).unwrap();

@@ -134,10 +134,6 @@ impl Record {
 
     /// The number of a lock's newest records that are kept even if they are skips.
     pub const MIN_PER_LOCK: u16 = 100;
-
-    // The released name.
-    #[doc(hidden)]
-    pub const MOST: u16 = Self::MAX_PER_LOCK;
 }
 
 /// Stores markers and history records.

@@ -8,7 +8,6 @@ const EXEMPT: &[(&str, &str)] = &[
     ("Sim::*", "tests drive these futures with a block_on"),
     ("Config::*", "it returns the setting `config::Scope`, which is not async"),
     ("Builder::on_local_set", "the tasks of a `LocalSet` must not block"),
-    ("Builder::here", "the released name of `on_local_set`"),
     ("Builder::history_rules", "only the command uses it"),
     ("Election::lead_with", "a blocking closure can capture state in `lead`"),
     ("Idempotent::forget_in", "a `Database` is async"),

@@ -326,18 +326,9 @@ const _: fn(&Leasehold, &mut crate::jobs::db::Shop) = |client, shop| {
     drop(send(leasehold::db::sweep(shop)));
 };
 
-/// Compiles only if the futures of the released method names can move between threads.
-const _: fn(&Leasehold, &Sim, Lease) = |client, sim, lease| {
-    drop(send(client.bare("x", 1, Duration::ZERO)));
-    drop(send(client.life()));
-    drop(send(sim.mend(client)));
-    drop(send(lease.release_closed(Duration::ZERO, "")));
-};
-
-/// Returns a file's `pub use` items, without the aliases of types that are exported under another name.
+/// Returns a file's `pub use` items.
 fn exports(text: &str) -> impl Iterator<Item = &str> {
-    let items = text.split("pub use ").skip(1).map(|rest| rest.split(';').next().unwrap());
-    items.filter(|item| !item.starts_with("self::{"))
+    text.split("pub use ").skip(1).map(|rest| rest.split(';').next().unwrap())
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {

@@ -70,8 +70,5 @@ mod watch;
 #[doc(hidden)]
 pub use config::implied_prefix;
 pub use conn::dial::{Dial, Transport};
-// The released name.
-#[doc(hidden)]
-pub use conn::dial::Transport as Wire;
 pub use redlock::RedisNodes;
 pub use store::RedisStore;

@@ -124,27 +124,3 @@ impl Failure {
         if is_outage(&later) && (!is_outage(&self) || self.is_server_full()) { self } else { later }
     }
 }
-
-// Released names. They are not deprecated, because users build with `-D warnings`.
-#[doc(hidden)]
-impl Failure {
-    #[must_use]
-    pub fn away(message: impl Into<String>) -> Self {
-        Self::disconnected(message)
-    }
-
-    #[must_use]
-    pub fn garbled(detail: &str) -> Self {
-        Self::invalid_data(detail)
-    }
-
-    #[must_use]
-    pub fn to_do(self, recovery: Recovery) -> Self {
-        self.with_recovery(recovery)
-    }
-
-    #[must_use]
-    pub fn what(&self) -> Recovery {
-        self.recovery
-    }
-}

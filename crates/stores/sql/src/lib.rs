@@ -59,10 +59,3 @@ pub use schema::shortcuts::{Shortcuts, SingleShortcuts};
 pub use schema::statement::{Cell, Row, Statement, Value};
 pub use store::SqlStore;
 pub use watch::listener::PROBE;
-
-// Released names. They are not deprecated, because users build with `-D warnings`.
-#[doc(hidden)]
-pub use self::{
-    Failure as Fail, ListenCallback as Heard, Migration as Step, PROBE as HELLO, Recovery as What,
-    ShedlockSql as ShedlockWords,
-};

@@ -23,7 +23,7 @@ pub(crate) struct Arguments {
     #[arg(long, conflicts_with = "data")]
     all: bool,
     /// The number of workers.
-    #[arg(long, alias = "tellers", default_value_t = 16)]
+    #[arg(long, default_value_t = 16)]
     workers: u32,
     /// The minimum duration of each run, fenced and unfenced.
     #[arg(long, default_value_t = 30)]

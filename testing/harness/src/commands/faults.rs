@@ -19,7 +19,7 @@ pub(crate) struct Arguments {
     #[arg(long, conflicts_with = "on")]
     fault: Option<String>,
     /// Demand mutual exclusion even where it is not guaranteed, to verify that the violation is detected.
-    #[arg(long, alias = "demanding", requires = "fault")]
+    #[arg(long, requires = "fault")]
     require_exclusion: bool,
     /// The duration per fault.
     #[arg(long, default_value_t = 30)]

@@ -304,6 +304,6 @@ impl Environment {
 
     /// Returns the number of injected message faults.
     pub(super) fn message_faults(&self) -> u64 {
-        self.hosts.iter().filter_map(|host| host.chaos.as_ref()).map(|chaos| chaos.befell()).sum()
+        self.hosts.iter().filter_map(|host| host.chaos.as_ref()).map(|chaos| chaos.injected()).sum()
     }
 }

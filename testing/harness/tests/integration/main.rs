@@ -14,7 +14,6 @@ mod direct_calls;
 mod every_store;
 mod faults;
 mod fleets;
-mod former_names;
 mod hard_conditions;
 mod host_faults;
 mod hung_shard;

@@ -96,7 +96,7 @@ impl QueueModel {
         if !client.is_running(world.time) || self.is(Mutant::WakesNobody) {
             return None;
         }
-        Some(world.queue.rule(at_millis(world.time), Watch::Turn(claim_id(id))))
+        Some(world.queue.readiness(at_millis(world.time), Watch::Turn(claim_id(id))))
     }
 
     /// Returns when the store next checks whether the waiter's turn has come.

@@ -34,11 +34,3 @@ fn same_seed_gives_the_same_result() {
     assert_eq!(first.1, second.1);
     assert_ne!(first.1, run(&["--json", "--replay", "8"]).1);
 }
-
-#[test]
-fn former_flags_are_accepted() {
-    for flag in ["--stories", "--story"] {
-        let (output, text) = run(&[flag, "1", "--help"]);
-        assert!(output.status.success(), "{flag}: {text}");
-    }
-}

@@ -470,10 +470,6 @@ pub fn encode_base64(plain: &str) -> String {
     text
 }
 
-// The names that the frozen tests in `crates/cli/tests/compat` use.
-#[doc(hidden)]
-pub use self::{encode_base64 as written, query as ask};
-
 /// Strips the chunk framing from a JSON body that was sent as one chunk.
 fn unchunked(body: &str) -> &str {
     let start = body.find('{').unwrap_or(0);

@@ -273,10 +273,6 @@ pub fn query(server: &Server, sql: &str) -> io::Result<String> {
     )
 }
 
-// The name that the frozen tests in `crates/cli/tests/compat` use.
-#[doc(hidden)]
-pub use self::query as ask;
-
 /// The server's own command-line client.
 fn client(server: &Server) -> io::Result<Command> {
     let mut client = Command::new(match Flavor::of(server) {

@@ -109,10 +109,6 @@ pub fn query(server: &Server, sql: &str) -> io::Result<String> {
     query_as(&beside(&server.program, "psql")?, server, ["--username=postgres", "--dbname=locks"], sql)
 }
 
-// The name that the frozen tests in `crates/cli/tests/compat` use.
-#[doc(hidden)]
-pub use self::query as ask;
-
 /// Runs `psql` against the Unix socket in the server's directory.
 pub(super) fn query_as(psql: &Path, server: &Server, who: [&str; 2], sql: &str) -> io::Result<String> {
     let mut psql = Command::new(psql);

@@ -146,10 +146,6 @@ pub fn query(server: &Server, args: &[&str]) -> io::Result<String> {
     query_within(server.reply_timeout(), &socket(server), password_of(server), args)
 }
 
-// The name that the frozen tests in `crates/cli/tests/compat` use.
-#[doc(hidden)]
-pub use self::query as ask;
-
 /// Sends a command over a Unix socket and returns the raw reply.
 pub fn query_socket(socket: &Path, password: Option<&str>, args: &[&str]) -> io::Result<String> {
     query_within(super::PROBE_TIMEOUT, socket, password, args)

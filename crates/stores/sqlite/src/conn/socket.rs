@@ -50,7 +50,7 @@ pub(crate) async fn receive(registry: Arc<WaiterRegistry>, socket: Listener) {
         match socket.recv(&mut bytes).await {
             Ok(length) => {
                 if let Some((tag, kind)) = parse(&bytes[..length]) {
-                    registry.tell(tag, kind);
+                    registry.notify(tag, kind);
                 }
             }
             // Errors on a socket that only this client holds are transient. Even if one persists, waiters

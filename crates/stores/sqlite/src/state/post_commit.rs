@@ -20,7 +20,7 @@ impl Db {
         let mut dead = Vec::new();
         for message in messages {
             if self.liveness.is_mine(&message.to) {
-                self.registry.tell(message.tag, message.kind);
+                self.registry.notify(message.tag, message.kind);
                 continue;
             }
             match self.liveness.dir().send(&self.sender, &message.to, &message.to_bytes()) {

@@ -53,7 +53,7 @@ impl Db {
                 // Make the waiter claim again, which stores the cooldown. Otherwise every poll would restart
                 // it.
                 Watch::Turn(_) if starts_cooldown => Readiness::Ready,
-                watch => queue.rule(at.boot, watch),
+                watch => queue.readiness(at.boot, watch),
             };
             Ok(PollResult { readiness, blockers, detached })
         })

@@ -406,24 +406,6 @@ impl Fault {
     /// Looks up a fault by name.
     #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
-        let renamed = RENAMED.iter().find_map(|&(former, current)| {
-            name.strip_suffix(former).map(|store| format!("{store}{current}"))
-        });
-        Self::all().find(|fault| fault.name == name || Some(fault.name) == renamed.as_deref())
+        Self::all().find(|fault| fault.name == name)
     }
 }
-
-/// The former and the current name of each renamed fault, without the store's prefix. Both are accepted.
-const RENAMED: &[(&str, &str)] = &[
-    ("clock_trembles", "clock_jitter"),
-    ("ended", "sessions_killed"),
-    ("forgotten", "data_lost"),
-    ("forgotten_delayed", "data_lost_with_restart_delay"),
-    ("frozen_for_good", "old_connections_frozen"),
-    ("handed_over", "manual_failover"),
-    ("hasty", "idle_timeout"),
-    ("mishaps", "flaky_network"),
-    ("replies_eaten", "replies_dropped"),
-    ("requests_eaten", "requests_dropped"),
-    ("taken_over", "failover"),
-];
