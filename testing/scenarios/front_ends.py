@@ -13,6 +13,7 @@ The kind `schedule` repeats step 2 for each run, and exits after SIGTERM. It tak
 
 import json
 import shlex
+import signal
 import time
 import uuid
 from collections.abc import Callable, Sequence
@@ -26,23 +27,16 @@ from programs import EXECUTABLE, Program
 from support import Response, Server, until
 
 CLI, HTTP, JAVA, NODE = ("cli",), ("http",), ("java",), ("node",)
-WITH_OLDER_FORMS = ("rust", "python", "java")
-"""The libraries that have calls of their own for `once` and `only_one`, from before `client.job`."""
-LIBRARIES = WITH_OLDER_FORMS + NODE
+LIBRARIES = ("rust", "python", *JAVA, *NODE)
 SCHEDULERS = CLI + LIBRARIES
 FRONT_ENDS = SCHEDULERS + HTTP
 
-Kind = Literal["lock", "try", "job", "once", "only_one", "fail_open", "reentrant", "schedule"]
-"""`lock` waits, by default forever. `try` is a plain try. The jobs are skipped while the lock is held:
+Kind = Literal["lock", "try", "job", "once", "shedlock", "fail_open", "reentrant", "schedule"]
+"""`lock` waits, by default forever. `try` is a plain try. In Node.js, that is a wait of 0.
 
-| kind | libraries | HTTP |
-|---|---|---|
-| `job` | `client.job`; in Rust, with `run_retrying` | `"job": true` |
-| `once` | `once_per` | `"once"` |
-| `only_one` | Python's `only_one`, the ShedLock provider's run, Rust's `try_run` | a plain acquire |
-
-Node.js has one call for each purpose: `once` and `only_one` are `client.job` with and without a period, and `try` is a
-wait of 0.
+`job` is `client.job`, in Rust with `run_retrying`, and over HTTP `"job": true`. Only HTTP has `once`, an acquire with
+that field and without `job`. Only Java has `shedlock`, a run of the ShedLock provider. All three are skipped while the
+lock is held.
 
 `fail_open` waits as `lock` does. `reentrant` takes its lock twice as one holder, and takes step 2 before each release.
 
@@ -117,6 +111,9 @@ class Call(Protocol):
     def end(self, ending: Ending = "succeed") -> str:
         """Ends the user code, and returns the result of the release, or `held` if the code runs again."""
 
+    def end_frozen(self, ending: Ending, store: str, meanwhile: Callable[[], object]) -> str:
+        """Like `end`, with a front end that can neither renew nor stop the user code until `meanwhile` returns."""
+
     def attempt(self) -> Attempt:
         """Asks the user code of a job with a period about its run."""
 
@@ -180,6 +177,16 @@ class _InProgram:
     """What is the same for all user code that runs in a program."""
 
     _program: Program
+
+    def outcome(self) -> str:
+        raise NotImplementedError
+
+    def end_frozen(self, ending: Ending, store: str, meanwhile: Callable[[], object]) -> str:
+        self._program.halt(signal.SIGSTOP, store)
+        self._program.send(ending)
+        meanwhile()
+        self._program.process.send_signal(signal.SIGCONT)
+        return self.outcome()
 
     def attempt(self) -> Attempt:
         self._program.send("describe")
@@ -338,6 +345,10 @@ class HttpCall:
             return self.outcome()
         return "released" if response.status == 204 else self._problem(response.json)
 
+    def end_frozen(self, ending: Ending, store: str, meanwhile: Callable[[], object]) -> str:
+        meanwhile()
+        return self.end(ending)
+
     def attempt(self) -> Attempt:
         start = datetime.fromisoformat(self._grant["period_start"].replace("Z", "+00:00"))
         return Attempt(self._grant["attempt"], int(start.timestamp()))
@@ -364,6 +375,6 @@ class HttpCall:
         self._hints += f"{problem['hint']}\n" if problem["hint"] else ""
         if problem["reason"] in ("done", "paused", "gave_up"):
             return str(problem["reason"])
-        if problem["reason"] and self._request.kind in ("job", "once", "only_one"):
+        if problem["reason"] and self._request.kind in ("job", "once"):
             return "skipped"
         return describe_error(problem["code"], problem["reason"] or problem["detail"])

@@ -200,6 +200,10 @@ class Scene:
             assert result == "released", f"{result}\n{call.messages()}"
         return outcome
 
+    def end_expired(self, call: Call, ending: Ending) -> str:
+        """Lets the user code end by itself, and its lease expire before the front end learns of either."""
+        return call.end_frozen(ending, self._store.url, lambda: until(lambda: not self.state().holders))
+
     def hold(self, lock: leasehold.Lock[leasehold.Lease] | None = None) -> leasehold.Lease:
         """Takes the lock with the other client."""
         lease = (lock or self.other.lock(self.name)).acquire(TIMEOUT)
@@ -213,7 +217,7 @@ class Scene:
         # A login can take longer than the waiter's entry lasts.
         options["connected"] = True
         call = self.prepare(kind, **options)
-        if kind in ("try", "only_one") and self._store.has("redis"):
+        if kind == "try" and self._store.has("redis"):
             # A plain try must come before the entry expires. On a slow link, that takes 7 s instead of 2.
             link = self._cleanup.enter_context(Relay(self._store.patient_url))
             link.before_request = lambda: time.sleep(0.85)

@@ -3,13 +3,10 @@
 import signal
 import time
 
-from front_ends import CLI, FAILURE, HTTP, LIBRARIES, SCHEDULERS, WITH_OLDER_FORMS, Kind, Options
+from front_ends import CLI, FAILURE, HTTP, LIBRARIES, SCHEDULERS, Options
 from rows import ALWAYS_TRIES, MINUTE, PERIOD, REPEATS_ITS_ACQUIRE, SECOND, SHORT, Differs, row
 from scene import Scene, daily_at, finish, finish_together, soon
 from support import until
-
-PLAIN = ("rust", *HTTP)
-"""The front ends in which `only_one` is a plain try."""
 
 UNKNOWN_LEASE = "The store forgets a broken lease, so a server cannot tell its handle from an expired or released one."
 
@@ -60,25 +57,16 @@ def a_standby_does_not_repeat_work_that_outlasts_at_most(scene: Scene) -> object
 # Skips and periods.
 
 
-@row(("skipped", "skipped", "skipped"))
+@row(("skipped", "skipped"))
 def a_holder_skips_a_job(scene: Scene) -> object:
     scene.hold()
-    return scene.run("job"), scene.run("once", period=PERIOD), scene.run("only_one")
+    return scene.run("job"), scene.run("job", period=PERIOD)
 
 
-@row(("cooldown", "skipped", "skipped"))
+@row(("cooldown", "skipped"))
 def a_cooldown_refuses_a_lock_and_skips_a_job(scene: Scene) -> object:
     scene.hold().release(cooldown="10m")
-    return scene.run("lock", wait=0), scene.run("job"), scene.run("only_one")
-
-
-@row(
-    "held",
-    Differs(PLAIN, "skipped", "`try_run`, and an acquire without a job's fields, are plain tries."),
-    needs="queue",
-)
-def a_dead_waiter_does_not_skip_only_one(scene: Scene) -> object:
-    return scene.behind_dead_waiter("only_one")
+    return scene.run("lock", wait=0), scene.run("job")
 
 
 @row("held", needs="queue")
@@ -88,7 +76,7 @@ def a_dead_waiter_does_not_skip_a_job(scene: Scene) -> object:
 
 @row("held", needs="queue")
 def a_dead_waiter_does_not_skip_a_periodic_job(scene: Scene) -> object:
-    return scene.behind_dead_waiter("once", period=PERIOD)
+    return scene.behind_dead_waiter("job", period=PERIOD)
 
 
 @row("held", needs="queue")
@@ -107,15 +95,10 @@ def a_periodic_job_runs_until_it_succeeds(scene: Scene) -> object:
     return scene.run("job", "fail", period=PERIOD), scene.run("job", period=PERIOD), scene.run("job", period=PERIOD)
 
 
-@row(("held", "held", "done"))
-def once_per_runs_until_it_succeeds(scene: Scene) -> object:
-    return scene.run("once", "fail", period=PERIOD), scene.run("once", period=PERIOD), scene.run("once", period=PERIOD)
-
-
-@row(("done", "done"))
+@row("done")
 def a_marker_counts_in_every_front_end(scene: Scene) -> object:
-    scene.other.once_per(PERIOD, scene.name).run(int)
-    return scene.run("job", period=PERIOD), scene.run("once", period=PERIOD)
+    scene.other.job(scene.name, period=PERIOD).run(int)
+    return scene.run("job", period=PERIOD)
 
 
 @row(["held", "held", "done"])
@@ -127,14 +110,14 @@ def two_periods_with_one_start_both_run(scene: Scene) -> object:
     return [scene.run("job", period=period) for period in (daily, weekly, daily)]
 
 
-@row(("invalid", "invalid"))
+@row("invalid")
 def a_mistyped_period_is_refused(scene: Scene) -> object:
-    return scene.run("job", period="dayly"), scene.run("once", period="dayly")
+    return scene.run("job", period="dayly")
 
 
-@row("invalid", Differs((*CLI, "rust", *HTTP), "held", "Their argument takes a period or a constant key."))
+@row("invalid", Differs(CLI + HTTP, "held", "Their argument takes a period or a constant key."))
 def a_key_is_refused_as_a_period(scene: Scene) -> object:
-    return scene.run("once", period="report")
+    return scene.run("job", period="report")
 
 
 # Pauses.
@@ -150,12 +133,6 @@ def a_pause_refuses_a_lock(scene: Scene) -> object:
 def a_pause_skips_a_job(scene: Scene) -> object:
     scene.pause()
     return scene.run("job"), scene.run("job", period=PERIOD)
-
-
-@row(("paused", "paused"), Differs(WITH_OLDER_FORMS, ("held", "held"), "Released programs need `respect_pauses`."))
-def a_pause_skips_the_older_forms_of_a_job(scene: Scene) -> object:
-    scene.pause()
-    return scene.run("once", period=PERIOD), scene.run("only_one")
 
 
 @row(("exited", "exited", True), only=SCHEDULERS)
@@ -182,20 +159,6 @@ def the_history_has_each_run_of_a_job(scene: Scene) -> object:
     return scene.history()
 
 
-@row(["failed", "ok"])
-def the_history_has_each_run_of_once_per(scene: Scene) -> object:
-    scene.run("once", "fail", period=PERIOD)
-    scene.run("once", period=PERIOD)
-    return scene.history()
-
-
-@row(["failed", "ok"], Differs(PLAIN, [], "A plain lock writes no record."))
-def the_history_has_each_run_of_only_one(scene: Scene) -> object:
-    scene.run("only_one", "fail")
-    scene.run("only_one")
-    return scene.history()
-
-
 @row([FAILURE], Differs(CLI, [None], "A command has an exit code instead."))
 def the_history_has_the_reason_for_a_failure(scene: Scene) -> object:
     scene.run("job", "fail")
@@ -217,44 +180,23 @@ def a_job_that_passes_at_most_is_not_done(scene: Scene) -> object:
     return outcome, scene.history(), scene.other.job(scene.name, period=PERIOD).forget()
 
 
-def has_last_success(scene: Scene, kind: Kind) -> bool:
-    scene.run(kind, period=PERIOD)
-    return scene.cli("status", scene.name)[0]["last_ok"] is not None
-
-
 @row(True)
 def a_success_counts_against_overdue(scene: Scene) -> object:
-    return has_last_success(scene, "job")
-
-
-@row(True)
-def a_success_of_once_per_counts_against_overdue(scene: Scene) -> object:
-    return has_last_success(scene, "once")
+    scene.run("job", period=PERIOD)
+    return scene.cli("status", scene.name)[0]["last_ok"] is not None
 
 
 # The list of jobs.
 
 
-def states_after_runs(scene: Scene, kind: Kind) -> object:
+@row([None, "failed", "ok", "paused"])
+def the_list_has_the_state_of_a_job(scene: Scene) -> object:
     states = [scene.job_state()]
     for ending in ("fail", "succeed"):
-        scene.run(kind, ending, period=PERIOD)
+        scene.run("job", ending, period=PERIOD)
         states.append(scene.job_state())
     scene.pause()
     return [*states, scene.job_state()]
-
-
-@row([None, "failed", "ok", "paused"])
-def the_list_has_the_state_of_a_job(scene: Scene) -> object:
-    return states_after_runs(scene, "job")
-
-
-@row(
-    [None, "failed", "ok", "paused"],
-    Differs(WITH_OLDER_FORMS, [None, "failed", "ok", "ok"], "It runs despite the pause, so it must still alert."),
-)
-def the_list_has_the_state_of_once_per(scene: Scene) -> object:
-    return states_after_runs(scene, "once")
 
 
 @row((None, "ok"))
@@ -307,23 +249,14 @@ def a_retired_job_is_unlisted_until_it_runs(scene: Scene) -> object:
 NOT_NESTED = Differs(HTTP, "skipped", "A server cannot tell that its client descends from the holder.")
 
 
-def under_a_run(scene: Scene, kind: Kind) -> object:
+@row(("held", ["ok"], True), NOT_NESTED)
+def a_job_runs_under_a_run_of_the_same_name(scene: Scene) -> object:
     scene.nest(f"--once={PERIOD}")
-    if (outcome := scene.run(kind, period=PERIOD)) != "held":
+    if (outcome := scene.run("job", period=PERIOD)) != "held":
         return outcome
     # `run` writes its record after the release.
     until(lambda: scene.history() not in ([], ["running"]) and not scene.state().holders)
-    return outcome, scene.history(), scene.other.once_per(PERIOD, scene.name).forget()
-
-
-@row(("held", ["ok"], True), NOT_NESTED)
-def a_job_runs_under_a_run_of_the_same_name(scene: Scene) -> object:
-    return under_a_run(scene, "job")
-
-
-@row(("held", ["ok"], True), NOT_NESTED)
-def once_per_runs_under_a_run_of_the_same_name(scene: Scene) -> object:
-    return under_a_run(scene, "once")
+    return outcome, scene.history(), scene.other.job(scene.name, period=PERIOD).forget()
 
 
 @row(("lost", "started"))

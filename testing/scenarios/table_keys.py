@@ -2,7 +2,7 @@
 
 import time
 
-from front_ends import HTTP, LIBRARIES, WITH_OLDER_FORMS, Ending, Kind, Options
+from front_ends import HTTP, JAVA, LIBRARIES, Ending, Options
 from rows import ALWAYS_TRIES, MINUTE, PERIOD, REPEATS_ITS_ACQUIRE, SHORT, Differs, row
 from scene import Scene, finish
 from support import until
@@ -11,7 +11,7 @@ import leasehold
 
 
 def ignored_by_http(outcome: object) -> Differs:
-    return Differs(HTTP, outcome, "A request without `job` keeps the rules that it was released with.")
+    return Differs(HTTP, outcome, "A request without `job` ignores this key.")
 
 
 def only_for_run(outcome: object) -> Differs:
@@ -61,40 +61,30 @@ def key_fair(scene: Scene) -> object:
     return scene.run("job"), scene.run("lock", wait=MINUTE)
 
 
-@row(("done", "done"))
+@row("done")
 def key_tz(scene: Scene) -> object:
     """The zone has another date than UTC, and is at least an hour from midnight."""
     zone = "Etc/GMT+12" if time.gmtime().tm_hour < 11 else "Etc/GMT-14"
     scene.configure(f'tz = "{zone}"')
-    scene.other.once_per("daily", scene.name, tz=zone).run(int)
-    return scene.run("job", period="daily"), scene.run("once", period="daily")
+    scene.other.job(scene.name, period="daily", tz=zone).run(int)
+    return scene.run("job", period="daily")
 
 
-def second_run(scene: Scene, kind: Kind, rule: str, ending: Ending) -> str:
+def second_run(scene: Scene, rule: str, ending: Ending) -> str:
     scene.configure(rule)
-    scene.run(kind, ending, period=PERIOD)
+    scene.run("job", ending, period=PERIOD)
     time.sleep(1.1)
-    return scene.run(kind, period=PERIOD)
+    return scene.run("job", period=PERIOD)
 
 
 @row("done")
 def key_once_after(scene: Scene) -> object:
-    return second_run(scene, "job", 'once_after = "start"', "fail")
-
-
-@row("done", ignored_by_http("held"))
-def once_per_takes_once_after(scene: Scene) -> object:
-    return second_run(scene, "once", 'once_after = "start"', "fail")
+    return second_run(scene, 'once_after = "start"', "fail")
 
 
 @row("held")
 def key_once_keep(scene: Scene) -> object:
-    return second_run(scene, "job", 'once_keep = "1s"', "succeed")
-
-
-@row("held", ignored_by_http("done"))
-def once_per_takes_once_keep(scene: Scene) -> object:
-    return second_run(scene, "once", 'once_keep = "1s"', "succeed")
+    return second_run(scene, 'once_keep = "1s"', "succeed")
 
 
 @row(("held", "done"))
@@ -103,29 +93,16 @@ def key_once_tolerance(scene: Scene) -> object:
     ahead = (18 - time.gmtime().tm_hour + 11) % 24 - 11
     zone = f"Etc/GMT{-ahead:+}"
     scene.configure(f'tz = "{zone}"\nonce_tolerance = "8h"')
-    scene.other.once_per("daily", scene.name, tz=zone).run(int)
+    scene.other.job(scene.name, period="daily", tz=zone).run(int)
     return scene.run("job", period="daily"), scene.run("job", period="daily")
 
 
-@row(
-    ("paused", "paused"),
-    Differs(("rust",), ("skipped", "held"), "As in the other libraries, and `try_run` is a plain try."),
-    Differs(("python", "java"), ("skipped", "skipped"), "Their released outcomes have no word for a pause."),
-)
+@row("skipped", only=JAVA)
 def key_respect_pauses(scene: Scene) -> object:
+    """Every other job obeys a pause without this key."""
     scene.configure("respect_pauses = true")
     scene.pause()
-    return scene.run("once", period=PERIOD), scene.run("only_one")
-
-
-@row(
-    (("done", "done"), True),
-    Differs(WITH_OLDER_FORMS + HTTP, (("held", "held"), False), "Released programs and requests take no new rule."),
-)
-def the_older_forms_of_a_job_ignore_the_other_keys(scene: Scene) -> object:
-    scene.configure('once_key = "v2"\nat_least = "10m"')
-    scene.run("only_one")
-    return (scene.run("only_one"), scene.run("only_one")), scene.state().cooldown is not None
+    return scene.run("shedlock")
 
 
 @row(("held", "done"))

@@ -6,7 +6,7 @@ They do not depend on the store. A docstring starts with the number that its cas
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from front_ends import HTTP, Options
+from front_ends import HTTP, SCHEDULERS, Options
 from rows import MINUTE, PERIOD, SECOND, SHORT, Differs, row
 from scene import Scene, finish
 from support import until
@@ -52,6 +52,29 @@ def a_retry_without_a_standby_waits_out_an_outage(scene: Scene) -> object:
         until(lambda: "failed" in scene.history())
         scene.begin_outage(LONG_OUTAGE)
     return retry.result(), call.attempt().number, call.end()
+
+
+# Leases that expire as the work ends.
+
+
+@row(["failed"])
+def work_that_fails_by_itself_is_recorded_as_failed_although_its_lease_has_expired(scene: Scene) -> object:
+    scene.end_expired(scene.enter("job", period=PERIOD, ttl=SHORT), "fail")
+    return scene.history()
+
+
+@row((["lost"], "done"))
+def a_success_keeps_its_start_marker_although_its_lease_has_expired(scene: Scene) -> object:
+    scene.configure('once_after = "start"\non_fail = "release"')
+    scene.end_expired(scene.enter("job", period=PERIOD, ttl=SHORT), "succeed")
+    return scene.history(), scene.run("job", period=PERIOD)
+
+
+@row(["lost"], only=SCHEDULERS)
+def work_that_is_stopped_for_an_expired_lease_is_recorded_as_lost(scene: Scene) -> object:
+    """A server cannot stop the work of its client."""
+    scene.end_expired(scene.enter("job", period=PERIOD, ttl=SHORT), "await_loss")
+    return scene.history()
 
 
 # Limits and retries.

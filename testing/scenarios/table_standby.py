@@ -66,7 +66,7 @@ def a_period_may_have_six_fields(scene: Scene) -> object:
 
 @row(
     ("invalid", True),
-    Differs(CLI + HTTP, ("held", True), "They were released with such a text, so they read it as `once_per` does."),
+    Differs(CLI + HTTP, ("held", True), "`--once` and `once` accept it, with the days of both numberings."),
     Differs(NODE, ("held", False), NAMES_WEEKDAYS),
 )
 def a_numeric_weekday_among_six_fields_suggests_its_name(scene: Scene) -> object:
@@ -80,13 +80,13 @@ def a_schedule_refuses_a_numeric_weekday(scene: Scene) -> object:
     return scene.schedule(daily_at(firing, time.strftime("%w", time.gmtime(firing)))).outcome(), scene.says("MON")
 
 
-@row(([0, 0], True), Differs(NODE, ([0, 6], False), NAMES_WEEKDAYS))
-def once_per_begins_a_period_on_the_days_of_both_numberings(scene: Scene) -> object:
+@row(([0, 0], True), Differs(NODE, ([0, 6], False), NAMES_WEEKDAYS), only=CLI + HTTP + NODE)
+def a_numeric_weekday_begins_a_period_on_the_days_of_both_numberings(scene: Scene) -> object:
     """J10. Gives a day its number in Spring, then in Quartz. Returns by how many days each period began before it."""
     scene.configure('tz = "UTC"')
     start = int(time.time()) - 7200
     in_spring = int(time.strftime("%w", time.gmtime(start)))
     for number in (in_spring, in_spring + 1):
-        scene.run("once", period=daily_at(start, number))
+        scene.run("job", period=daily_at(start, number))
     starts = [calendar.timegm(time.strptime(str(slot), "%Y-%m-%dT%H:%M:%SZ")) for slot in scene.history("slot")]
     return [(start - each) / 86_400 for each in starts], scene.says("MON")

@@ -24,6 +24,7 @@ for module in (
     "table_standby",
     "table_begin",
     "table_keys",
+    "table_presets",
 ):
     importlib.import_module(module)
 

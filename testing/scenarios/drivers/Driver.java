@@ -9,7 +9,6 @@ import io.leasehold.LeaseLock;
 import io.leasehold.LeaseLostException;
 import io.leasehold.Leasehold;
 import io.leasehold.LeaseholdException;
-import io.leasehold.OnceResult;
 import io.leasehold.ReentrantLeaseLock;
 import io.leasehold.ShedLockRun;
 import java.io.BufferedReader;
@@ -54,8 +53,7 @@ final class Driver {
             }
             System.out.println(switch (kind) {
                 case "job" -> job(client, name);
-                case "once" -> once(client, name);
-                case "only_one" -> onlyOne(client, name);
+                case "shedlock" -> shedLock(client, name);
                 case "fail_open" -> failOpen(lock(client, name).failOpen());
                 case "reentrant" -> reentrant(lock(client, name));
                 default -> hold(kind, lock(client, name));
@@ -171,17 +169,15 @@ final class Driver {
         if (!(result instanceof JobResult.Skipped<String> skip)) {
             return "released";
         }
-        if (skip.hasGivenUp()) {
-            return "gave_up";
-        }
         return switch (skip.reason()) {
             case HELD, COOLDOWN -> "skipped";
             case PAUSED -> "paused";
             case DONE -> "done";
+            case GAVE_UP -> "gave_up";
         };
     }
 
-    private static String onlyOne(Leasehold client, String name) throws IOException {
+    private static String shedLock(Leasehold client, String name) throws IOException {
         Optional<ShedLockRun> run =
                 ShedLockRun.begin(client, name, Duration.ofSeconds(30), Duration.ZERO, Optional.empty());
         if (run.isEmpty()) {
@@ -189,18 +185,5 @@ final class Driver {
         }
         run.get().end(userCode().equals("fail") ? "failed" : null, Duration.ZERO);
         return "released";
-    }
-
-    private static String once(Leasehold client, String name) throws IOException, InterruptedException {
-        OnceResult<String> result = client.oncePer(OPTIONS.get("period"), name).run(lease -> {
-            if (userCode().equals("fail")) {
-                throw new CancellationException();
-            }
-            return "released";
-        });
-        if (result instanceof OnceResult.Ran<String> ran) {
-            return ran.value();
-        }
-        return result instanceof OnceResult.AlreadyDone ? "done" : "skipped";
     }
 }

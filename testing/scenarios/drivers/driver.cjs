@@ -127,7 +127,7 @@ async function main() {
     await client.inspect(NAME);
   }
   await ask("ready");
-  const call = { job: runJob, once: runJob, only_one: runJob, reentrant, schedule }[KIND] ?? acquire;
+  const call = { job: runJob, reentrant, schedule }[KIND] ?? acquire;
   console.log(await call(client).catch(describeError));
   INPUT.close();
 }

@@ -64,12 +64,7 @@ def call(client: leasehold.Client) -> str:
         if isinstance(result, leasehold.Ran):
             return "released"
         return "skipped" if result.reason in ("held", "cooldown") else result.reason
-    if KIND == "once":
-        outcome = client.once_per(OPTIONS["period"], NAME).run(user_code)
-        return {leasehold.AlreadyDone: "done", leasehold.InProgress: "skipped"}.get(type(outcome), "released")
     options = leasehold.LockOptions(ttl=duration("ttl"), at_least=duration("at_least"), note=OPTIONS.get("note"))
-    if KIND == "only_one":
-        return "released" if client.only_one(NAME, **options)(user_code)() else "skipped"
     options["wait"] = duration("wait")
     locks = client.scope() if KIND == "reentrant" else client
     if "slots" in OPTIONS:
