@@ -92,7 +92,7 @@ def fences_of(resource: object, token: object) -> list[_commits.Fence]:
 
 
 def _fences_of_lease(lease: _native.Lease) -> list[_commits.Fence]:
-    """Returns a fence for each name with its namespace, as Rust has it, and without, as older clients have it."""
+    """Returns a fence for each name with its namespace, as Rust has it, and without, as stored rows may have it."""
     fences: dict[str, _commits.Fence] = {}
     for (name, token), full_name in zip(lease.tokens, lease.full_names, strict=True):
         grants = _grants.find(name, token)

@@ -11,7 +11,7 @@ public class BusyException extends LeaseholdException {
     private final Holder holder;
     /** The rest of the cooldown, or {@code null}. */
     private final Duration cooldown;
-    /** The lock's name, or {@code null} if an earlier release has serialized this. */
+    /** The lock's name, or empty text if a mock has thrown this. */
     private final String lockName;
 
     /**
@@ -39,7 +39,7 @@ public class BusyException extends LeaseholdException {
 
     /** {@return the busy lock's name, without a namespace} It may be one that work in progress has asked for. */
     public String lockName() {
-        return lockName == null ? "" : lockName;
+        return lockName;
     }
 
     /** {@return the holder, if there is one and it is known} */

@@ -132,8 +132,8 @@ public final class Lease implements AutoCloseable {
     }
 
     /**
-     * Returns the token for each name with its namespace, as Rust has it, and without, as older clients have it. They
-     * are sorted, so that two transactions cannot deadlock.
+     * Returns the token for each name with its namespace, as Rust has it, and without, as stored rows may have it.
+     * They are sorted, so that two transactions cannot deadlock.
      */
     Map<String, Long> fences() {
         Map<String, Long> fences = new TreeMap<>(tokens);
