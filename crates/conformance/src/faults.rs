@@ -86,7 +86,7 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
     "term_outlives_lease": "leasehold", "integration", "engine::election::term_ends_before_its_lease",
         "the term must end before its lease";
     "once_ignores_marker": "leasehold", "integration",
-        "engine::once::runs_once_and_returns_the_remembered_value",
+        "jobs::markers::runs_once_and_returns_the_remembered_value",
         "the work ran a second time";
     "nested_job_shares_markers": "leasehold-simulation", "integration",
         "jobs::jobs_keep_their_guarantees_under_random_faults",

@@ -118,7 +118,8 @@ impl Builder {
     /// ```
     /// # leasehold::doc_test(async {
     /// let client = leasehold::Leasehold::builder().strict(true).memory();
-    /// let refused = client.once_per("{date}", "report").run(async |_| Ok::<_, ()>(())).await.unwrap_err();
+    /// let report = client.job("report").key("{date}");
+    /// let refused = report.run(async |_| Ok::<_, ()>(())).await.unwrap_err();
     /// assert_eq!(refused.code().to_string(), "LH0594");
     /// # Ok(()) });
     /// ```

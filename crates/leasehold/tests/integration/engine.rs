@@ -18,7 +18,6 @@ mod late_loss;
 mod lock_all;
 mod lock_pair;
 mod many_callers;
-mod once;
 mod queue;
 mod reentrant;
 mod requests;

@@ -11,6 +11,7 @@ mod lifecycle;
 mod lines;
 mod list;
 mod lost;
+mod markers;
 mod mixed_fleet;
 mod monitoring;
 mod no_lease;
@@ -33,8 +34,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold::bindings::job::{Description, Options};
 use leasehold::config::{Config, Overrides};
 use leasehold::history::RecordText;
+use leasehold::jobs::Rules;
 use leasehold::jobs::list::{self as job_list, JobStatus};
 use leasehold::{
     Clock, Job, JobOutcome, Leasehold, Ledger as _, LockName, Marker, MarkerKind, MemoryStore, RecordId,
@@ -71,6 +74,11 @@ impl World {
 
     fn other_client(&self) -> Leasehold {
         Leasehold::builder().clock(self.clock.clone()).store(self.store.clone())
+    }
+
+    /// Returns a job of the ShedLock provider, which ignores pauses by default.
+    fn shedlock_job(&self, name: &str, options: Options) -> Job {
+        Description::new(name.to_owned(), Rules::ShedLock, options).unwrap().job(&self.client)
     }
 
     async fn pause(&self, pattern: &str) {

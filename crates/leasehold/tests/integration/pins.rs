@@ -9,8 +9,8 @@ use leasehold::sim::{FaultStore, InjectedFault, Sim};
 use leasehold::{
     Baseline, Builder, DeadlockedWaiter, Election, Event, FailOpenLock, FailOpenRun, FallbackLease,
     FallbackLock, HandOver, Held, LeaderWatch, Lease, LeasePair, LeaseSet, LeaseState, LeaseTicket,
-    Leasehold, Ledger, Lock, LockAll, LockPair, Once, OnceOutcome, OnceRun, Outcome, Period, Quorum,
-    QuorumBuilder, Remembered, Result, RwLock, Scope, Setup, Term, Token, Zone, blocking, config,
+    Leasehold, Ledger, Lock, LockAll, LockPair, Outcome, Period, Quorum, QuorumBuilder, Remembered, Result,
+    RwLock, Scope, Setup, Term, Token, Zone, blocking, config,
 };
 
 fn thread_safe<T: Send + Sync + Unpin + 'static>() {}
@@ -69,9 +69,6 @@ fn types_are_send_and_sync() {
     thread_safe::<leasehold::JobOutcome<u8, u8>>();
     thread_safe::<leasehold::JobRun>();
     thread_safe::<leasehold::Skip>();
-    thread_safe::<Once>();
-    thread_safe::<OnceOutcome<u8, u8>>();
-    thread_safe::<OnceRun>();
     thread_safe::<FailOpenLock>();
     thread_safe::<FailOpenRun>();
     thread_safe::<Outcome<u8>>();
@@ -115,8 +112,6 @@ fn blocking_types_are_send_and_sync() {
     thread_safe::<blocking::Job>();
     thread_safe::<blocking::JobRun>();
     thread_safe::<blocking::Idempotent>();
-    thread_safe::<blocking::Once>();
-    thread_safe::<blocking::OnceRun>();
     thread_safe::<blocking::FailOpenLock>();
     thread_safe::<blocking::RwLock>();
     thread_safe::<blocking::Scope>();
@@ -256,8 +251,7 @@ fn fail_open_and_fallback_futures_are_send() {
 }
 
 #[test]
-fn election_and_once_futures_are_send() {
-    let second = Duration::from_secs(1);
+fn election_and_job_futures_are_send() {
     let client = Leasehold::memory();
     let election = client.election("x");
     drop(send(election.campaign()));
@@ -274,14 +268,11 @@ fn election_and_once_futures_are_send() {
 
     let job = client.job("j");
     drop(send(job.run(async |run| run.check())));
+    drop(send(job.run(async |run| run.lease().ensure(Duration::ZERO).await)));
     let borrowed = String::new();
     drop(send(job.run_retrying(async |run| run.check().map(|_| borrowed.len()))));
     drop(send(job.schedule(async |run| run.check().map(|_| borrowed.len()))));
     drop(send(job.forget()));
-    let once = client.once("y");
-    drop(send(once.run(async |run| run.check())));
-    drop(send(once.run_within(second, async |run| run.lease().ensure(Duration::ZERO).await)));
-    drop(send(once.forget()));
     let idempotent = client.idempotent("z");
     drop(send(idempotent.run(async |lease| lease.ensure(Duration::ZERO).await.map(drop))));
     drop(send(idempotent.forget()));

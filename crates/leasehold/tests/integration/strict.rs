@@ -6,7 +6,7 @@ use leasehold::bindings::job::{Description, Options};
 use leasehold::bindings::mistakes::{Mistake, is_strict};
 use leasehold::bindings::with_variables;
 use leasehold::jobs::Rules;
-use leasehold::{Builder, Code, Leasehold, OnceOutcome, blocking};
+use leasehold::{Builder, Code, JobOutcome, Leasehold, blocking};
 
 use crate::support::warnings::Warnings;
 use crate::support::{is_free, secs};
@@ -43,14 +43,14 @@ fn key_that_looks_like_a_template_is_refused_before_the_work() {
     for (strict, expected) in [(true, Some(Mistake::MisreadPeriod.code())), (false, None)] {
         let client = blocking::Leasehold::builder().strict(strict).memory();
         let mut has_run = false;
-        let outcome = client.once_per("{date}", "report").run(|_| {
+        let outcome = client.job("report").key("{date}").run(|_| {
             has_run = true;
             Ok::<_, ()>(())
         });
         assert_eq!(outcome.err().map(|error| error.code()), expected);
         assert_eq!(has_run, !strict);
-        let harmless = client.once_per("daily", "backup").run(|_| Ok::<_, ()>(()));
-        assert!(matches!(harmless, Ok(OnceOutcome::Ran(Ok(())))));
+        let harmless = client.job("backup").period("daily").run(|_| Ok::<_, ()>(()));
+        assert!(matches!(harmless, Ok(JobOutcome::Ran(Ok(())))));
     }
 }
 

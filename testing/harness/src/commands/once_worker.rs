@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::{BootTime, Clock, Code, Error, Leasehold, OnceOutcome, OnceRun};
+use leasehold::{BootTime, Clock, Code, Error, JobOutcome, JobRun, Leasehold, Skip};
 use leasehold_harness::BoxError;
 use leasehold_harness::workloads::once::{name, resource, store};
 use leasehold_harness::workloads::resource::{EffectOutcome, Resource};
@@ -42,22 +42,23 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     // A late starter skips the finished jobs.
     let mut key = records.borrow().last_done()?;
     while clock.now() < until {
-        let once = client.once(name(key)).ttl(Duration::from_millis(ttl_ms));
-        let work = async |run: &OnceRun| pay(&records, key, run).await;
-        let outcome =
-            if fastrand::bool() { once.run(work).await } else { once.run_within(WAIT_TIMEOUT, work).await };
-        match outcome {
-            Ok(OnceOutcome::Ran(result)) => {
+        let mut job = client.job(name(key)).key("done").ttl(Duration::from_millis(ttl_ms));
+        if fastrand::bool() {
+            job = job.wait(WAIT_TIMEOUT);
+        }
+        match job.run(async |run| pay(&records, key, run).await).await {
+            Ok(JobOutcome::Ran(result)) => {
                 result?;
                 records.borrow().done(key)?;
                 key += 1;
             }
             // The process that ran it may have been killed before recording it.
-            Ok(OnceOutcome::AlreadyDone { .. }) => {
+            Ok(JobOutcome::Skipped(Skip::Done { .. })) => {
                 records.borrow().done(key)?;
                 key += 1;
             }
-            Ok(OnceOutcome::InProgress(_)) => pause(20_000).await,
+            Ok(JobOutcome::Skipped(Skip::Held(_))) => pause(20_000).await,
+            Ok(other) => return Err(format!("job {key} has an unexpected outcome: {other:?}").into()),
             // This process was frozen past its lease, and another takes over.
             Err(Error::Lost(_)) => {}
             Err(error) if error.code() == Code::LOST => {}
@@ -69,7 +70,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
 }
 
 /// Does one job, pausing between steps so that it can be killed there.
-async fn pay(records: &RefCell<Resource>, key: u64, run: &OnceRun) -> Result<EffectOutcome, BoxError> {
+async fn pay(records: &RefCell<Resource>, key: u64, run: &JobRun) -> Result<EffectOutcome, BoxError> {
     records.borrow().starts(key)?;
     pause(MAX_STEP_MICROS).await;
     let outcome = records.borrow_mut().effect(key, run.token())?;

@@ -4,10 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold::bindings::leases::reason_name;
 use leasehold::bindings::log;
-use leasehold::{
-    Error, Held, Job, JobOutcome, JobRun, Lease, Leasehold, Lock, OnceOutcome, Outcome, Result, Skip,
-    StopHandle,
-};
+use leasehold::{Error, Held, Job, JobOutcome, JobRun, Lease, Leasehold, Lock, Result, Skip, StopHandle};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The lowest level that is logged.
@@ -30,8 +27,6 @@ enum Kind {
     Lock,
     Try,
     Job,
-    Once,
-    OnlyOne,
     FailOpen,
     Reentrant,
     Schedule,
@@ -131,15 +126,8 @@ async fn call(client: &Leasehold, arguments: &Arguments) -> Result<&'static str>
             };
             lease
         }
-        Kind::OnlyOne => {
-            return Ok(match lock.try_run(async |_| prompt("held")).await? {
-                Outcome::Ran(_) => "released",
-                Outcome::Skipped(_) => "skipped",
-            });
-        }
         Kind::Job => return Box::pin(job(client, arguments)).await,
         Kind::Schedule => return Box::pin(schedule(client, arguments)).await,
-        Kind::Once => return once(client, arguments).await,
     };
     hold(lease).await
 }
@@ -188,14 +176,5 @@ async fn job(client: &Leasehold, arguments: &Arguments) -> Result<&'static str> 
         JobOutcome::Skipped(Skip::GaveUp { .. }) => "gave_up",
         JobOutcome::Skipped(_) => "skipped",
         _ => "released",
-    })
-}
-
-async fn once(client: &Leasehold, arguments: &Arguments) -> Result<&'static str> {
-    let once = client.once_per(arguments.option("period").unwrap_or_default(), &arguments.name);
-    Ok(match once.run(async |_| if prompt("held") == "fail" { Err(()) } else { Ok(()) }).await? {
-        OnceOutcome::Ran(_) => "released",
-        OnceOutcome::AlreadyDone { .. } => "done",
-        OnceOutcome::InProgress(_) => "skipped",
     })
 }

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use leasehold::{Error, OnceOutcome, OnceRun, Result};
+use leasehold::{Code, Error, JobOutcome, Lease, Result, Skip};
 use leasehold_conformance::{Check, Failure};
 
 use super::driver::{Task, name_of};
@@ -19,13 +19,52 @@ enum Stage {
     Failing,
 }
 
+/// What a job or an idempotent call has returned.
+#[derive(Debug)]
+enum Response {
+    /// A job has succeeded, and its marker is stored.
+    Marked,
+    /// A call has a result: its own, whose marker may not be stored, or that of an earlier call.
+    HasResult,
+    Failed,
+    AlreadyDone,
+    Busy,
+    /// No run of the workload may be skipped for another reason.
+    Unexpected(#[expect(dead_code, reason = "the failure prints it")] String),
+}
+
+impl Response {
+    fn of_job(outcome: JobOutcome<(), ()>) -> Self {
+        match outcome {
+            JobOutcome::Ran(Ok(())) => Self::Marked,
+            JobOutcome::Ran(Err(())) => Self::Failed,
+            JobOutcome::Skipped(Skip::Done { .. }) => Self::AlreadyDone,
+            JobOutcome::Skipped(Skip::Held(_)) => Self::Busy,
+            other => Self::Unexpected(format!("{other:?}")),
+        }
+    }
+
+    fn of_call(returned: Result<Result<(), ()>>) -> Result<Self> {
+        match returned {
+            Ok(Ok(())) => Ok(Self::HasResult),
+            Ok(Err(())) => Ok(Self::Failed),
+            Err(Error::Busy(_)) => Ok(Self::Busy),
+            // A job has marked the key.
+            Err(error) if error.code() == Code::NO_RESULT => Ok(Self::AlreadyDone),
+            Err(error) => Err(error),
+        }
+    }
+}
+
 impl Task<'_> {
-    /// Runs a job unless it is done, or sometimes forgets that it is.
+    /// Does the work for a key unless it is done, or sometimes forgets that it is.
+    ///
+    /// It runs as a job or as an idempotent call. Both have the same marker, but only a call sends combined requests.
     pub(super) async fn once(&mut self, name: usize) -> Check {
-        let once = self.host.client.once(name_of(name)).ttl(self.ttl);
+        let job = self.host.client.job(name_of(name)).key("done").ttl(self.ttl);
         if self.rng.u8(..6) == 0 {
             let lease_id = self.recorder.begin(name, self.host.number, EventKind::Forgetting);
-            let what = match self.maybe_cancel(once.forget()).await {
+            let what = match self.maybe_cancel(job.forget()).await {
                 Some(Ok(true)) => EventKind::Forgot,
                 Some(Ok(false)) => EventKind::NothingToForget,
                 None | Some(Err(_)) => EventKind::MayHaveForgotten,
@@ -42,13 +81,13 @@ impl Task<'_> {
         let steps: Vec<Duration> =
             (0..self.rng.u8(..3)).map(|_| self.ttl.mul_f64(self.rng.f64() * 0.4)).collect();
         let good = self.rng.u8(..3) > 0;
-        let work = async |run: &OnceRun| -> std::result::Result<(), ()> {
-            record(EventKind::Granted(run.token().get(), run.lease().remaining()));
+        let work = async |lease: &Lease| -> std::result::Result<(), ()> {
+            record(EventKind::Granted(lease.token().get(), lease.remaining()));
             stage.set(Stage::Started);
             for step in steps {
                 clock.sleep_until(clock.now().after(step)).await;
-                match run.check() {
-                    Ok(token) => record(EventKind::Holds(token.get(), run.lease().remaining())),
+                match lease.check() {
+                    Ok(token) => record(EventKind::Holds(token.get(), lease.remaining())),
                     Err(_) => record(EventKind::Lost),
                 }
             }
@@ -58,18 +97,25 @@ impl Task<'_> {
         };
         let within = self.ttl.mul_f64(self.rng.f64() * 2.0);
         let waits = self.rng.bool();
-        let response: Option<Result<OnceOutcome<(), ()>>> = if !waits {
-            self.maybe_cancel(once.run(work)).await
+        let response = if self.rng.u8(..3) == 0 {
+            let call = self.host.client.idempotent(name_of(name)).ttl(self.ttl);
+            let call = call.wait(if waits { within } else { Duration::ZERO });
+            self.maybe_cancel(call.run(work)).await.map(Response::of_call)
         } else {
-            self.maybe_cancel(once.run_within(within, work)).await
+            let job = if waits { job.wait(within) } else { job };
+            let returned = self.maybe_cancel(job.run(async |run| work(run.lease()).await)).await;
+            returned.map(|outcome| outcome.map(Response::of_job))
         };
         let what = match (response, stage.get()) {
-            (Some(Ok(OnceOutcome::Ran(Ok(())))), Stage::Finishing) => EventKind::Finished,
-            (Some(Ok(OnceOutcome::Ran(Err(())))), Stage::Failing) => EventKind::ReleaseUnknown,
-            (Some(Ok(OnceOutcome::AlreadyDone { .. })), Stage::Requested) => EventKind::AlreadyDone,
+            (Some(Ok(Response::Marked)), Stage::Finishing) => EventKind::Finished,
+            (Some(Ok(Response::HasResult)), Stage::Finishing)
+            | (Some(Ok(Response::Failed)), Stage::Failing) => EventKind::ReleaseUnknown,
+            (Some(Ok(Response::AlreadyDone | Response::HasResult)), Stage::Requested) => {
+                EventKind::AlreadyDone
+            }
             // A timeout says nothing about the lock: the store may not have responded yet.
-            (Some(Ok(OnceOutcome::InProgress(_))), Stage::Requested) if waits => EventKind::GaveUp,
-            (Some(Ok(OnceOutcome::InProgress(_))), Stage::Requested) => EventKind::Busy,
+            (Some(Ok(Response::Busy)), Stage::Requested) if waits => EventKind::GaveUp,
+            (Some(Ok(Response::Busy)), Stage::Requested) => EventKind::Busy,
             // The lease may be lost before the work has begun.
             (None | Some(Err(Error::Store(_) | Error::Lost(_))), Stage::Requested) => EventKind::GaveUp,
             (Some(Err(Error::Lost(_))), Stage::Started) => {

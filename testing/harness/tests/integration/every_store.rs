@@ -5,7 +5,7 @@
 use std::any::Any;
 use std::time::Duration;
 
-use leasehold::{Error, LeaseTicket, Leasehold, OnceOutcome, Queueing};
+use leasehold::{Error, JobOutcome, LeaseTicket, Leasehold, Queueing, Skip};
 use leasehold_harness::servers::cluster::{Cluster, ClusterConfig};
 use leasehold_harness::servers::etcd::{Etcd, url as etcd_url};
 use leasehold_harness::servers::nodes::Nodes;
@@ -175,12 +175,22 @@ async fn cooldown_lasts_at_least_its_duration(fixture: Fixture) {
 
 async fn finished_job_is_reported_to_later_callers(fixture: Fixture) {
     let (one, two) = fixture.two().await;
-    let ran = one.once("report").run(async |_| Ok::<_, ()>(17)).await.unwrap();
-    assert!(matches!(ran, OnceOutcome::Ran(Ok(17))));
-    let again =
-        two.once("report").run(async |_| -> Result<(), ()> { panic!("the job ran twice") }).await.unwrap();
-    let OnceOutcome::AlreadyDone { by, .. } = again else { panic!("expected AlreadyDone: {}", fixture.url) };
+    let ran = one.job("report").key("done").run(async |_| Ok::<_, ()>(17)).await.unwrap();
+    assert!(matches!(ran, JobOutcome::Ran(Ok(17))));
+    let again = two
+        .job("report")
+        .key("done")
+        .run(async |_| -> Result<(), ()> { panic!("the job ran twice") })
+        .await
+        .unwrap();
+    let JobOutcome::Skipped(Skip::Done { by, .. }) = again else {
+        panic!("the job is not done: {}", fixture.url)
+    };
     assert_eq!(by, one.owner().id());
+
+    let first = one.idempotent("charge").run(async |_| Ok::<_, ()>(17)).await.unwrap();
+    let replayed = two.idempotent("charge").run(async |_| Ok::<_, ()>(18)).await.unwrap();
+    assert_eq!([first, replayed], [Ok(17), Ok(17)], "{}", fixture.url);
 }
 
 #[tokio::test]

@@ -128,8 +128,8 @@ pub(super) enum Caller {
     Scheduler { until: i64 },
     /// Like `leasehold cron`, which is terminated at this time.
     Cron { until: i64 },
-    /// A library's `once`, with a key.
-    Once,
+    /// A library's `run`, of a job with a key.
+    KeyedJob,
     /// A library's `idempotent`.
     Idempotent,
 }
@@ -299,9 +299,10 @@ impl Plan {
             ..on_time
         };
         let Some(key) = self.key_of(&firing) else { return Some(firing) };
-        // All calls with a key use the same API, because `once` stores no result for `idempotent` to return. An early or late
+        // All calls with a key use the same API, because a job stores no result for `idempotent` to return. An early or late
         // call has the key of another period.
-        let caller = if key / line.schedule.length() % 2 == 0 { Caller::Once } else { Caller::Idempotent };
+        let caller =
+            if key / line.schedule.length() % 2 == 0 { Caller::KeyedJob } else { Caller::Idempotent };
         let fault =
             if rng.u8(..3) == 0 { Some(self.draw_fault_of_combined_request(rng)) } else { firing.fault };
         Some(Firing { caller, fault, ..firing })

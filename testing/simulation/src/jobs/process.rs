@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use leasehold::bindings::job::{Description, Options};
 use leasehold::config::OnceAfter;
 use leasehold::jobs::{JobOptions, Rules, nested};
-use leasehold::{Error, Job, JobOutcome, JobRun, Lease, Leasehold, LockName, OnceOutcome, Owner, Skip};
+use leasehold::{Error, Job, JobOutcome, JobRun, Lease, Leasehold, LockName, Owner, Skip};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -110,7 +110,7 @@ impl Program {
                     return self.stop_at(until, Box::pin(self.schedule(job))).await;
                 }
                 Caller::Cron { until } => return self.stop_at(until, Box::pin(self.cron(&client))).await,
-                Caller::Once => timeout(limit, Box::pin(self.once(&client))).await,
+                Caller::KeyedJob => timeout(limit, Box::pin(self.keyed_job(&client))).await,
                 Caller::Idempotent => timeout(limit, Box::pin(self.idempotent(&client))).await,
             };
             returned
@@ -129,20 +129,13 @@ impl Program {
         format!("{NAME}-{}", self.plan.key_of(&self.firing).unwrap_or_default())
     }
 
-    async fn once(&self, client: &Leasehold) -> Outcome {
-        let once = client.once(self.key()).ttl(duration(self.plan.ttl));
-        let work = async |run: &JobRun| self.work_of_job(run).await;
-        let returned = match self.line().wait_on(self.firing.host) {
-            0 => once.run(work).await,
-            wait => once.run_within(duration(wait), work).await,
-        };
-        match returned {
-            Ok(OnceOutcome::Ran(Ok(()))) => Outcome::Succeeded,
-            Ok(OnceOutcome::Ran(Err(()))) => Outcome::Failed,
-            Ok(OnceOutcome::AlreadyDone { .. }) => Outcome::Done,
-            Ok(OnceOutcome::InProgress(_)) => Outcome::Held,
-            Err(error) => Outcome::Error(error.to_string()),
+    async fn keyed_job(&self, client: &Leasehold) -> Outcome {
+        let mut job = client.job(self.key()).key("done").ttl(duration(self.plan.ttl));
+        let wait = self.line().wait_on(self.firing.host);
+        if wait > 0 {
+            job = job.wait(duration(wait));
         }
+        outcome_of(job.run(async |run| self.work_of_job(run).await).await)
     }
 
     /// The result of the work is the id of the process that has done it.

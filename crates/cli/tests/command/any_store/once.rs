@@ -197,34 +197,33 @@ fn config_period_is_shown_in_status() {
 
 #[test]
 fn library_and_cli_share_markers() {
-    use leasehold::{Leasehold, OnceOutcome, OnceRun};
+    use leasehold::{JobOutcome, JobRun, Leasehold, Skip};
     let env = Fixture::any_store();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let client = runtime.block_on(Leasehold::connect(&env.url())).unwrap();
-    let work = async |run: &OnceRun| {
+    let work = async |run: &JobRun| {
         run.remember_text("seventeen pages")?;
         Ok::<_, leasehold::Error>(())
     };
     // The CLI first, then the library.
     assert_eq!(once(&env, &["--once", "monthly"], "echo ran >> ran"), 0);
-    let outcome = runtime.block_on(client.once_per("monthly", "demo").tz(noon_zone()).run(work)).unwrap();
-    assert!(matches!(outcome, OnceOutcome::AlreadyDone { remembered: None, .. }), "{outcome:?}");
+    let outcome = runtime.block_on(client.job("demo").period("monthly").tz(noon_zone()).run(work)).unwrap();
+    assert!(matches!(outcome, JobOutcome::Skipped(Skip::Done { remembered: None, .. })), "{outcome:?}");
     // The library first, then the CLI.
-    let outcome = runtime.block_on(client.once_per("weekly", "demo").tz(noon_zone()).run(work)).unwrap();
-    assert!(matches!(outcome, OnceOutcome::Ran(Ok(()))), "{outcome:?}");
+    let outcome = runtime.block_on(client.job("demo").period("weekly").tz(noon_zone()).run(work)).unwrap();
+    assert!(matches!(outcome, JobOutcome::Ran(Ok(()))), "{outcome:?}");
     assert_eq!(once(&env, &["--once", "weekly", "--tz", noon_zone()], "echo ran >> ran"), 0);
     let status = env.status("demo");
     assert_eq!((&status["once"]["period"], &status["once"]["done"]), (&"weekly".into(), &true.into()));
-    // The library's `once(key)` is equivalent to `run KEY --once done`.
-    let outcome = runtime.block_on(client.once("order:10017").run(work)).unwrap();
-    assert!(matches!(outcome, OnceOutcome::Ran(Ok(()))), "{outcome:?}");
+    // The library's `idempotent(key)` has the marker of `run KEY --once done`.
+    let order = client.idempotent("order:10017");
+    assert_eq!(runtime.block_on(order.run(async |_| Ok::<_, ()>(1))).unwrap(), Ok(1));
     let args = ["run", "order:10017", "--once", "done", "--", "sh", "-c", "echo ran >> ran"];
     assert_eq!(env.run(&args).exit_code(), 0);
     assert_eq!(env.read("ran"), "ran\n");
     assert_eq!(env.status("order:10017")["once"]["done"], true);
     let output = env.run(&["forget", "order:10017", "--once", "done"]);
     assert!(output.stdout.starts_with("forgot"), "{output:?}");
-    let outcome = runtime.block_on(client.once("order:10017").run(work)).unwrap();
-    assert!(matches!(outcome, OnceOutcome::Ran(Ok(()))), "{outcome:?}");
+    assert_eq!(runtime.block_on(order.run(async |_| Ok::<_, ()>(2))).unwrap(), Ok(2));
     runtime.block_on(client.close()).unwrap();
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold::blocking::{FallbackLease, Held, Lease, Leasehold};
 use leasehold::sim::Sim;
-use leasehold::{Error, LockMode, MemoryStore, OnceOutcome, Outcome};
+use leasehold::{Error, JobOutcome, LockMode, MemoryStore, Outcome, Skip};
 
 use crate::blocking::{advance, with_clock_running};
 use crate::support::real_time::{LONG_WAIT, SHORT_WAIT};
@@ -188,17 +188,17 @@ fn panic_ends_the_term() {
 }
 
 #[test]
-fn a_nested_acquire_inside_once_or_lead_is_busy() {
+fn a_nested_acquire_inside_a_job_or_lead_is_busy() {
     let client = Leasehold::memory();
     let nested = |name: &str| client.lock(name).acquire_within(LONG_WAIT).map(drop);
     let led = client.election("x").lead(|_| ControlFlow::Break(nested("x"))).unwrap();
     assert!(matches!(led, Err(leasehold::Error::Busy(_))), "{led:?}");
     let mut inner = None;
-    let job = |run: &leasehold::blocking::OnceRun| {
+    let work = |run: &leasehold::blocking::JobRun| {
         inner = Some(nested(run.lease().name().as_str()));
         Ok::<_, ()>(())
     };
-    drop(client.once("y").run(job).unwrap());
+    drop(client.job("y").key("done").run(work).unwrap());
     assert!(matches!(inner, Some(Err(leasehold::Error::Busy(_)))), "{inner:?}");
 }
 
@@ -218,12 +218,12 @@ fn followers_see_leader_changes() {
 }
 
 #[test]
-fn once_runs_once() {
+fn a_job_with_a_key_runs_once() {
     let sim = Sim::new();
     let client = Leasehold::from(sim.client());
-    let once = client.once("x");
-    assert!(matches!(once.run(|_| Err::<(), _>("no")), Ok(OnceOutcome::Ran(Err("no")))));
-    let lost = once.run(|run| {
+    let job = client.job("x").key("done");
+    assert!(matches!(job.run(|_| Err::<(), _>("no")), Ok(JobOutcome::Ran(Err("no")))));
+    let lost = job.run(|run| {
         sim.pause_renewals(&client);
         advance(&sim, Duration::from_secs(31));
         assert!(run.lease().is_lost());
@@ -231,20 +231,20 @@ fn once_runs_once() {
     });
     assert!(matches!(lost, Err(Error::Lost(_))), "{lost:?}");
     smol::block_on(sim.heal(&client));
-    let ran = once.run(|run| {
+    let ran = job.run(|run| {
         assert_eq!(run.token(), run.lease().check()?);
-        assert!(matches!(once.run(|_| Ok::<_, Error>(())), Ok(OnceOutcome::InProgress(_))));
+        assert!(matches!(job.run(|_| Ok::<_, Error>(())), Ok(JobOutcome::Skipped(Skip::Held(_)))));
         run.remember_text("done").map(|()| 1)
     });
     assert!(
-        matches!(ran, Ok(OnceOutcome::Ran(Ok(1)))),
+        matches!(ran, Ok(JobOutcome::Ran(Ok(1)))),
         "neither an error nor a loss leaves a marker: {ran:?}"
     );
-    let again = once.run_within(LONG_WAIT, |_| Ok::<_, Error>(2)).unwrap();
+    let again = job.clone().wait(LONG_WAIT).run(|_| Ok::<_, Error>(2)).unwrap();
     assert!(
-        matches!(again, OnceOutcome::AlreadyDone { remembered: Some(value), .. } if value.text() == "done")
+        matches!(again, JobOutcome::Skipped(Skip::Done { remembered: Some(value), .. }) if value.text() == "done")
     );
-    assert!(once.forget().unwrap() && client.list("").unwrap().is_empty());
+    assert!(job.forget().unwrap() && client.list("").unwrap().is_empty());
 }
 
 #[test]

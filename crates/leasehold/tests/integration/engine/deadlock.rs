@@ -57,14 +57,16 @@ async fn nested_acquire_of_the_same_lock_is_busy() {
 }
 
 #[tokio::test]
-async fn nested_acquire_inside_once_or_lead_is_busy() {
+async fn nested_acquire_inside_a_job_a_call_or_lead_is_busy() {
     let sim = Sim::new();
     let client = sim.client();
-    let once = client.once("x");
+    let job = client.job("x").key("done");
     let done =
-        with_timeout(&sim, once.run(async |_| Ok::<_, Error>(is_you(client.lock("x").acquire().await))))
-            .await;
-    assert!(matches!(done.unwrap(), leasehold::OnceOutcome::Ran(Ok(true))));
+        with_timeout(&sim, job.run(async |_| Ok::<_, Error>(is_you(client.lock("x").acquire().await)))).await;
+    assert!(matches!(done.unwrap(), leasehold::JobOutcome::Ran(Ok(true))));
+    let call = client.idempotent("z");
+    let called = call.run(async |_| Ok::<_, Error>(is_you(client.lock("z").acquire().await)));
+    assert!(with_timeout(&sim, called).await.unwrap().unwrap());
     let election = client.election("y");
     let led = election.lead(async |_| std::ops::ControlFlow::Break(is_you(client.lock("y").acquire().await)));
     assert!(with_timeout(&sim, led).await.unwrap());

@@ -14,8 +14,19 @@ use crate::support::simulated::{queued, timed};
 use crate::support::{is_free, ms};
 
 const TTL: Duration = Duration::from_secs(60);
-const KINDS: [&str; 10] =
-    ["mutex", "fair", "read", "semaphore", "scope", "all", "pair", "fail_open", "once", "election"];
+const KINDS: [&str; 11] = [
+    "mutex",
+    "fair",
+    "read",
+    "semaphore",
+    "scope",
+    "all",
+    "pair",
+    "fail_open",
+    "idempotent",
+    "job",
+    "election",
+];
 
 /// Waits for the lock `x` through one primitive, and returns the validity that its block starts with.
 async fn enter(client: &Leasehold, kind: &str) -> Duration {
@@ -31,10 +42,14 @@ async fn enter(client: &Leasehold, kind: &str) -> Duration {
         "pair" => lock.and(client.lock("y").ttl(TTL)).run(async |pair| pair.remaining()).await,
         "fail_open" => lock.fail_open().run(async |held| held.lease().unwrap().remaining()).await,
         "election" => client.election("x").ttl(TTL).campaign().await.map(|term| term.remaining()),
+        "idempotent" => {
+            let call = client.idempotent("x").ttl(TTL).wait(TTL * 9);
+            call.run(async |lease| Ok::<_, ()>(lease.remaining())).await.map(Result::unwrap)
+        }
         _ => {
-            let once = client.once("x").ttl(TTL);
-            match once.run_within(TTL * 9, async |run| Ok::<_, ()>(run.lease().remaining())).await {
-                Ok(leasehold::OnceOutcome::Ran(Ok(remaining))) => Ok(remaining),
+            let job = client.job("x").key("done").ttl(TTL).wait(TTL * 9);
+            match job.run(async |run| Ok::<_, ()>(run.lease().remaining())).await {
+                Ok(leasehold::JobOutcome::Ran(Ok(remaining))) => Ok(remaining),
                 other => panic!("{other:?}"),
             }
         }

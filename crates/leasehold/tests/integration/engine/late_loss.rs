@@ -29,8 +29,8 @@ async fn every_run_reports_an_expiry_in_its_last_synchronous_stretch() {
     assert_lost(lock("f").and(lock("g")).run(async |_| clock.advance(HOUR)).await);
     assert_lost(lock("h").fail_open().run(async |_| clock.advance(HOUR)).await);
     assert_lost(lock("i").or_else(lock("j")).run(async |_| clock.advance(HOUR)).await);
-    let once = client.once("k");
-    let failing = once.run(async |_| {
+    let job = client.job("k").key("done");
+    let failing = job.run(async |_| {
         clock.advance(HOUR);
         Err::<(), _>("failed")
     });

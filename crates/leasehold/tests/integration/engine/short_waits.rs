@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::sim::{InjectedFault, Sim};
-use leasehold::{Error, OnceOutcome, Op};
+use leasehold::{Error, JobOutcome, Op};
 
 use crate::support::real_time::wait_until;
 use crate::support::simulated::settle;
@@ -39,8 +39,11 @@ async fn a_short_wait_takes_a_free_lock_of_every_kind() {
         assert!(
             sim.until(client.lock("open").fail_open().acquire_within(wait)).await.unwrap().lease().is_some()
         );
-        let once = sim.until(client.once("once").run_within(wait, async |_| Ok::<_, ()>(()))).await.unwrap();
-        assert!(matches!(once, OnceOutcome::Ran(Ok(()))), "{once:?}");
+        let job = client.job("job").key("done").wait(wait);
+        let outcome = sim.until(job.run(async |_| Ok::<_, ()>(()))).await.unwrap();
+        assert!(matches!(outcome, JobOutcome::Ran(Ok(()))), "{outcome:?}");
+        let call = client.idempotent("call").wait(wait);
+        sim.until(call.run(async |_| Ok::<_, ()>(()))).await.unwrap().unwrap();
         let mut reader =
             sim.until(client.rwlock("upgraded").upgradeable().acquire_within(wait)).await.unwrap();
         sim.until(reader.upgrade_within(wait)).await.unwrap();

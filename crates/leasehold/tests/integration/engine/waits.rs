@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
 use leasehold::sim::{InjectedFault, Sim};
-use leasehold::{Error, OnceOutcome, Op};
+use leasehold::{Error, JobOutcome, Op, Skip};
 
 use crate::support::ms;
 use crate::support::simulated::{queued, timed};
@@ -97,13 +97,13 @@ async fn a_dead_waiter_refuses_a_try_but_does_not_skip_a_job() {
     let dead = sim.host("dead");
     let held = client.lock("x").acquire().await.unwrap();
     let lock = dead.lock("x").fair();
-    let job = async || timed(&sim, client.once("x").run(async |_| Ok::<_, ()>(()))).await;
-    assert!(matches!(job().await, (Ok(OnceOutcome::InProgress(_)), Duration::ZERO)));
+    let job = async || timed(&sim, client.job("x").key("done").run(async |_| Ok::<_, ()>(()))).await;
+    assert!(matches!(job().await, (Ok(JobOutcome::Skipped(Skip::Held(_))), Duration::ZERO)));
     let _waiting = queued(&sim, lock.acquire()).await;
     sim.cut_off(&dead);
     held.release().await.unwrap();
     assert!(matches!(client.lock("x").attempt().await, Err(Error::Busy(_))));
-    assert!(matches!(job().await, (Ok(OnceOutcome::Ran(Ok(()))), _)));
+    assert!(matches!(job().await, (Ok(JobOutcome::Ran(Ok(()))), _)));
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join;
+use leasehold::bindings::job::Options;
 use leasehold::config::Pattern;
 use leasehold::history::{RecordText, SkipReason};
 use leasehold::jobs::list::{Index, JobState, JobStatus, Storage, read_one};
@@ -185,10 +186,7 @@ async fn a_skip_shows_the_pause_of_an_older_version() {
 #[tokio::test]
 async fn a_pause_does_not_excuse_a_job_that_ignores_it() {
     let world = World::new();
-    assert!(matches!(
-        world.client.once_per("hourly", "a").run(async |_| Ok::<(), ()>(())).await.unwrap(),
-        leasehold::OnceOutcome::Ran(Ok(()))
-    ));
+    assert_eq!(succeed(&world.shedlock_job("a", Options::default()).period("hourly")).await, "ran");
     world.pause_for("a", DAY).await;
     assert_eq!(world.state_in(MINUTE).await, JobState::Late);
 }

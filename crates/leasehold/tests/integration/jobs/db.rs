@@ -9,13 +9,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold::db::{self, Database, Dialect, Failure, Reply, Statement, StatementKind};
-use leasehold::{
-    Code, Error, Job, JobRun, Lease, Leasehold, Ledger as _, MarkerKind, OnceOutcome, StopHandle, bindings,
-};
+use leasehold::{Code, Error, Job, JobRun, Lease, Leasehold, Ledger as _, MarkerKind, StopHandle, bindings};
 use rusqlite::{Connection, params_from_iter};
 
 use super::schedule::Fleet;
-use super::{DAY, MINUTE, World, label, name};
+use super::{DAY, MINUTE, World, label, name, succeed};
 
 pub(crate) struct Shop {
     connection: Connection,
@@ -136,8 +134,7 @@ async fn failed_work_is_rolled_back_and_runs_again() {
     charge.run_in(&mut shop, fail).await.unwrap().unwrap_err();
     assert_eq!(shop.payments(), 0);
     assert_eq!(charge.run_in(&mut shop, async |_, shop| shop.book()).await.unwrap().unwrap(), 1);
-    let once = world.client.once("charge:1").run(async |_| Ok::<_, ()>(())).await;
-    assert!(matches!(once, Ok(OnceOutcome::AlreadyDone { .. })));
+    assert_eq!(succeed(&world.client.job("charge:1").key("done")).await, "done");
 }
 
 #[tokio::test]

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, select};
 use leasehold::sim::{InjectedFault, Sim};
-use leasehold::{Code, Error, Idempotent, Leasehold, Ledger as _, MarkerKind, OnceOutcome, Op};
+use leasehold::{Code, Error, Idempotent, JobRun, Leasehold, Ledger as _, MarkerKind, Op};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{DAY, HOUR, World, name};
+use super::markers::marks;
+use super::{DAY, HOUR, World, label, name, succeed};
 use crate::support::is_free;
 use crate::support::ledger::client_with_ledger_faults;
-use crate::support::simulated::settle;
+use crate::support::simulated::{poll_and_drop, settle};
 
 async fn call<T: Serialize + DeserializeOwned>(handle: &Idempotent, value: T) -> leasehold::Result<T> {
     handle.run(async |_| Ok::<_, ()>(value)).await.map(Result::unwrap)
@@ -71,6 +72,7 @@ async fn a_result_lasts_a_day_and_leaves_no_record() {
     assert_eq!(call(&charge, 5).await.unwrap(), 5);
     assert!(world.records("a").await.is_empty());
     assert!(world.listed().await.is_empty());
+    assert_eq!(world.store.marks(MarkerKind::Job, &name("a")).await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -94,23 +96,32 @@ async fn a_result_that_cannot_be_stored_still_marks_the_key() {
     assert_eq!(call(&client.idempotent("map"), not_json.clone()).await.unwrap(), not_json);
     assert!(call(&client.idempotent("nan"), f64::NAN).await.unwrap().is_nan());
     call(&client.idempotent("text"), "secret".to_owned()).await.unwrap();
-    assert!(matches!(
-        client.once("once").run(async |_| Ok::<_, ()>(())).await.unwrap(),
-        leasehold::OnceOutcome::Ran(Ok(()))
-    ));
     for (key, why) in [
         ("large", "larger than 64 KiB"),
         ("map", "encoded as JSON"),
         ("nan", "encoded as JSON"),
         ("text", "that this caller expects"),
-        ("once", "without a result"),
     ] {
         let error = call(&client.idempotent(key), 1).await.unwrap_err();
         assert_eq!(error.code(), Code::NO_RESULT);
         assert!(error.to_string().ends_with(why), "{error}");
     }
-    let outcome = client.once("text").run(async |_| Ok::<_, ()>(())).await.unwrap();
-    assert!(matches!(outcome, OnceOutcome::AlreadyDone { .. }));
+    assert_eq!(succeed(&client.job("text").key("done")).await, "done");
+}
+
+/// Up to version 0.1.6, `once(key)` wrote the marker that a job with the key `done` writes.
+#[tokio::test]
+async fn a_key_that_is_marked_as_done_without_a_result_stays_done() {
+    let client = Sim::new().client();
+    assert_eq!(succeed(&client.job("plain").key("done")).await, "ran");
+    let remember = async |run: &JobRun| run.remember_text("17");
+    assert_eq!(label(&client.job("with-text").key("done").run(remember).await.unwrap()), "ran");
+    for key in ["plain", "with-text"] {
+        let repeat = async |_: &leasehold::Lease| -> Result<u32, ()> { panic!("the work ran a second time") };
+        let error = client.idempotent(key).run(repeat).await.unwrap_err();
+        assert_eq!(error.code(), Code::NO_RESULT);
+        assert!(error.to_string().ends_with("without a result"), "{error}");
+    }
 }
 
 #[tokio::test]
@@ -148,6 +159,50 @@ async fn the_caller_gets_its_value_although_the_marker_cannot_be_written() {
         Ok::<_, ()>(1)
     };
     assert_eq!(charge.run(work).await.unwrap(), Ok(1));
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn the_write_of_a_result_is_retried() {
+    let (store, client) = client_with_ledger_faults();
+    for fault in [InjectedFault::ReplyLost, InjectedFault::Refused, InjectedFault::Silent] {
+        let charge = client.idempotent(format!("{fault:?}"));
+        let work = async |_: &leasehold::Lease| {
+            store.next(Op::Ledger, fault, 3);
+            Ok::<_, ()>(1)
+        };
+        assert_eq!(charge.run(work).await.unwrap(), Ok(1), "{fault:?}");
+        assert_eq!(call(&charge, 2).await.unwrap(), 1, "{fault:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_call_that_is_cancelled_at_any_step_leaves_its_key_free() {
+    let sim = Sim::new();
+    let client = sim.client();
+    let store = sim.faults(&client);
+    let other = sim.host("b");
+    let hang = async |_: &leasehold::Lease| std::future::pending::<Result<u8, ()>>().await;
+    for steps in 0..20 {
+        for held in [false, true] {
+            let key = format!("x:{steps}:{held}");
+            let blocker = if held { Some(other.lock(&key).acquire().await.unwrap()) } else { None };
+            let charge = client.idempotent(&key);
+            poll_and_drop(&sim, steps, charge.run(hang)).await;
+            poll_and_drop(&sim, steps, charge.clone().wait(Duration::ZERO).run(hang)).await;
+            if let Some(blocker) = blocker {
+                blocker.release().await.unwrap();
+            }
+            settle(&sim).await;
+            assert!(is_free(&other, &key).await, "nothing is left");
+            assert_eq!(marks(&*store, &key).await, 0);
+            // If the work completes, it is either marked as done or run again.
+            poll_and_drop(&sim, steps, call(&charge, 1)).await;
+            settle(&sim).await;
+            assert!(is_free(&other, &key).await, "nothing is left");
+            assert!(matches!(call(&other.idempotent(&key), 2).await, Ok(1 | 2)));
+            assert_eq!(marks(&*store, &key).await, 1);
+        }
+    }
 }
 
 #[tokio::test]

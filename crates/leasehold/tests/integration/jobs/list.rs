@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold::bindings::job::Options;
 use leasehold::jobs::list::{self, JobState};
 use leasehold::{Ledger as _, Marker, MarkerKind, Record, RecordKind};
 
@@ -32,12 +33,8 @@ async fn a_name_joins_with_a_period_or_a_limit() {
     {
         succeed(&job).await;
     }
-    assert!(matches!(
-        world.client.once_per("weekly", "once").run(async |_| Ok::<(), ()>(())).await.unwrap(),
-        leasehold::OnceOutcome::Ran(Ok(()))
-    ));
     let names: Vec<_> = world.jobs().await.into_iter().map(|job| job.name.to_string()).collect();
-    assert_eq!(names, ["daily", "limit", "once"]);
+    assert_eq!(names, ["daily", "limit"]);
 }
 
 #[tokio::test]
@@ -126,10 +123,7 @@ async fn nothing_is_expected_outside_the_hours_of_a_cron_expression() {
 async fn a_pause_silences_only_a_job_that_obeys_it() {
     let world = World::new();
     succeed(&world.client.job("obeys").period("hourly")).await;
-    assert!(matches!(
-        world.client.once_per("hourly", "runs-on").run(async |_| Ok::<(), ()>(())).await.unwrap(),
-        leasehold::OnceOutcome::Ran(Ok(()))
-    ));
+    assert_eq!(succeed(&world.shedlock_job("runs-on", Options::default()).period("hourly")).await, "ran");
     world.pause("*").await;
     world.clock.advance(DAY);
     let states: Vec<_> = world.jobs().await.iter().map(list::JobStatus::state).collect();

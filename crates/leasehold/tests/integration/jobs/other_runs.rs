@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use leasehold::jobs;
 use leasehold::jobs::list::{self, JobState, JobStatus};
-use leasehold::{JobRun, Leasehold, Ledger as _, MarkerKind, OnceOutcome};
+use leasehold::{JobRun, Leasehold};
 
 use super::schedule::Fleet;
-use super::{DAY, HOUR, MINUTE, World, fail, name, succeed};
+use super::{HOUR, MINUTE, World, fail, name, succeed};
 
 impl Fleet {
     pub(super) async fn status(&self) -> JobStatus {
@@ -142,23 +142,4 @@ async fn a_period_that_a_fast_clock_has_run_early_is_not_due() {
     fleet.succeed(host.job("report").period("hourly"), 31 * MINUTE).await;
     let status = fleet.status().await;
     assert_eq!(Duration::from_micros(status.next_due.unwrap() - status.at).as_secs() / 60, 59);
-}
-
-#[tokio::test]
-async fn once_per_begins_a_period_on_the_days_of_both_numberings() {
-    let world = World::new();
-    let mut days = Vec::new();
-    // The clock starts on a Thursday.
-    for day in ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"] {
-        let once = world.client.once_per("0 0 0 * * 1", "a").tz("UTC");
-        if matches!(once.run(async |_| Ok::<(), ()>(())).await.unwrap(), OnceOutcome::Ran(_)) {
-            days.push(day);
-            // Version 0.1.3 takes the expression for a key, and ignores a marker that names a slot.
-            let markers =
-                world.store.marks_with_key(MarkerKind::Once, &name("a"), "0 0 0 * * 1").await.unwrap();
-            assert!(markers[0].age.is_zero() && !markers[0].text.contains(r#""slot":"#), "{markers:?}");
-        }
-        world.clock.advance(DAY);
-    }
-    assert_eq!(days, ["Thu", "Sun", "Mon"]);
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use leasehold::jobs::nested;
+use leasehold::markers::OnceSpec;
 use leasehold::{JobOutcome, Ledger as _, Marker, MarkerKind};
 use serde_json::{Value, json};
 
@@ -98,6 +99,25 @@ async fn six_fields_are_a_period_that_older_versions_respect() {
         assert_eq!(world.period_under("0 0 2 * * ?").await, "0 0 2 * * ?");
     }
     assert_eq!(world.job().await.next_due, Some(world.clock.wall_micros() + 86_400_000_000));
+}
+
+/// `--once` and the configuration key `once` accept what [`leasehold::Job::period`] refuses.
+#[test]
+fn a_numeric_weekday_of_once_begins_a_period_on_the_days_of_both_numberings() {
+    let clock = World::new().clock;
+    let spec: OnceSpec = "0 0 0 * * 1".parse().unwrap();
+    let zone = "UTC".parse().unwrap();
+    let current_key = || spec.slot(clock.wall_micros(), &zone).key().to_owned();
+    let mut first_days = Vec::new();
+    // The clock starts on a Thursday.
+    for day in ["Fri", "Sat", "Sun", "Mon", "Tue", "Wed", "Thu"] {
+        let previous_key = current_key();
+        clock.advance(DAY);
+        if current_key() != previous_key {
+            first_days.push(day);
+        }
+    }
+    assert_eq!(first_days, ["Sun", "Mon"]);
 }
 
 #[tokio::test]

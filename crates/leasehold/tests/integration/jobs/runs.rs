@@ -4,11 +4,12 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use leasehold::bindings::job::Options;
 use leasehold::config::{OnFail, OnceAfter};
 use leasehold::jobs::replace;
-use leasehold::{Error, JobOutcome, Ledger as _, LostReason, MarkerKind, OnceOutcome, Skip};
+use leasehold::{Error, JobOutcome, LostReason, Skip};
 
-use super::{DAY, HOUR, MINUTE, World, fail, label, name, succeed};
+use super::{DAY, HOUR, MINUTE, World, fail, label, succeed};
 use crate::support::real_time::wait_until;
 
 const PARSE_ERROR: &str = "failed core::num::error::ParseIntError";
@@ -103,7 +104,7 @@ async fn on_fail_decides_whether_a_failure_keeps_its_cooldown_and_start_marker()
 }
 
 #[tokio::test]
-async fn a_pause_stops_a_job_and_a_once_only_on_request() {
+async fn a_pause_stops_a_job_and_one_of_shedlock_only_on_request() {
     let world = World::new();
     world.pause("p:*").await;
     let outcome = world.client.job("p:job").at_least(HOUR).run(async |_| Ok::<(), ()>(())).await.unwrap();
@@ -111,23 +112,11 @@ async fn a_pause_stops_a_job_and_a_once_only_on_request() {
     assert_eq!((by.as_str(), note.as_deref(), left), ("ann@ops", Some("migration"), 10 * DAY));
     assert!(world.client.inspect("p:job").await.unwrap().closed.is_none(), "a skip has no cooldown");
 
-    let once = world.client.once_per("daily", "p:once");
-    let respectful = once.clone().respect_pauses(true).run(async |_| Ok::<(), ()>(())).await.unwrap();
-    assert!(matches!(respectful, OnceOutcome::InProgress(busy) if busy.closed.is_some()));
-    assert!(matches!(once.run(async |_| Ok::<(), ()>(())).await.unwrap(), OnceOutcome::Ran(Ok(()))));
-    assert_eq!(world.outcomes("p:once").await, ["skipped paused", "ok"]);
+    let respectful = Options { respect_pauses: Some(true), ..Options::default() };
+    assert_eq!(succeed(&world.shedlock_job("p:shedlock", respectful)).await, "paused");
+    assert_eq!(succeed(&world.shedlock_job("p:shedlock", Options::default())).await, "ran");
+    assert_eq!(world.outcomes("p:shedlock").await, ["skipped paused", "ok"]);
     assert!(world.job().await.ignores_pauses);
-}
-
-#[tokio::test]
-async fn a_keyed_once_writes_only_its_marker() {
-    let world = World::new();
-    assert!(matches!(
-        world.client.once("order:17").run(async |_| Ok::<(), ()>(())).await.unwrap(),
-        leasehold::OnceOutcome::Ran(Ok(()))
-    ));
-    assert_eq!(world.records("order:17").await, []);
-    assert_eq!(world.store.marks(MarkerKind::Job, &name("order:17")).await.unwrap(), []);
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::{Code, JobRun, Leasehold, OnceOutcome};
+use leasehold::{Code, JobOutcome, JobRun, Lease, Leasehold, Skip};
 use leasehold_harness::servers::kubernetes::{Kubernetes, NAMESPACE};
 use leasehold_harness::servers::{or_skip, redis};
 use leasehold_testbed::wait;
@@ -53,6 +53,10 @@ async fn must_not_run(_: &JobRun) -> leasehold::Result<()> {
     panic!("the work has run");
 }
 
+async fn must_not_be_called(_: &Lease) -> leasehold::Result<()> {
+    panic!("the work has run");
+}
+
 #[tokio::test]
 async fn kubernetes_refuses_a_job_whose_marker_would_not_fit() {
     let Some(cluster) = or_skip(Kubernetes::start()) else { return };
@@ -63,7 +67,7 @@ async fn kubernetes_refuses_a_job_whose_marker_would_not_fit() {
     assert_eq!(host.expect("leasehold run mail --once-key first -- echo ran", 0, &[]), "");
 
     let client = Leasehold::connect(&cluster.url()).await.unwrap();
-    assert_eq!(client.once("mail").run(must_not_run).await.unwrap_err().code(), Code::FULL);
+    assert_eq!(client.idempotent("mail").run(must_not_be_called).await.unwrap_err().code(), Code::FULL);
     assert_eq!(client.job("mail").key("third").run(must_not_run).await.unwrap_err().code(), Code::FULL);
     client.close().await.unwrap();
 
@@ -84,7 +88,7 @@ async fn kubernetes_refuses_a_job_whose_marker_would_exceed_the_quota() {
     fails_before_the_work(&host, "report --once daily", "quota");
     fails_before_the_work(&host, "report --once-key a", "quota");
     let client = Leasehold::connect(&cluster.url()).await.unwrap();
-    assert_eq!(client.once("report").run(must_not_run).await.unwrap_err().code(), Code::FULL);
+    assert_eq!(client.idempotent("report").run(must_not_be_called).await.unwrap_err().code(), Code::FULL);
 }
 
 #[tokio::test]
@@ -94,10 +98,10 @@ async fn kubernetes_marks_a_job_whose_result_does_not_fit() {
     let work = async |run: &JobRun| run.remember_text("x".repeat(62 << 10));
     for key in ["a", "b", "c", "done"] {
         let outcome = client.job("export").key(key).run(work).await.unwrap();
-        assert!(matches!(outcome, leasehold::JobOutcome::Ran(Ok(()))), "{key}: {outcome:?}");
+        assert!(matches!(outcome, JobOutcome::Ran(Ok(()))), "{key}: {outcome:?}");
     }
-    let outcome = client.once("export").run(must_not_run).await.unwrap();
-    assert!(matches!(outcome, OnceOutcome::AlreadyDone { remembered: None, .. }), "{outcome:?}");
+    let outcome = client.job("export").key("done").run(must_not_run).await.unwrap();
+    assert!(matches!(outcome, JobOutcome::Skipped(Skip::Done { remembered: None, .. })), "{outcome:?}");
 }
 
 #[test]

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use leasehold::{Leasehold, OnceOutcome};
+use leasehold::{JobOutcome, Leasehold};
 use leasehold_harness::servers::aged::{BULK_NAMES, JOB_NAMES, age, write_jobs};
 use leasehold_harness::servers::or_skip;
 use leasehold_harness::servers::standalone::{Kind, Standalone};
 
 async fn run_once(client: &Leasehold, name: &str) -> bool {
-    let outcome = client.once(name).run(async |_| Ok::<(), ()>(())).await;
-    matches!(outcome.unwrap(), OnceOutcome::Ran(Ok(())))
+    let outcome = client.job(name).key("done").run(async |_| Ok::<(), ()>(())).await;
+    matches!(outcome.unwrap(), JobOutcome::Ran(Ok(())))
 }
 
 async fn expired(client: &Leasehold) -> u64 {

@@ -61,7 +61,7 @@ fn time_on_duty(work: &Work<'_>, call: Call<'_>) -> Range<i64> {
     let process = call.process;
     let end = match (process.runs.last(), process.firing.caller) {
         (None, _) => process.called_at + work.line.standby,
-        (Some(run), Caller::Run | Caller::Once | Caller::Idempotent) => run.from,
+        (Some(run), Caller::Run | Caller::KeyedJob | Caller::Idempotent) => run.from,
         (
             Some(run),
             Caller::Command | Caller::RunRetrying | Caller::Scheduler { .. } | Caller::Cron { .. },

@@ -7,7 +7,8 @@ use jiff::Timestamp;
 use leasehold::{Clock, Leasehold, Ledger as _, LockName, Marker, MarkerKind, MemoryStore};
 use serde_json::json;
 
-use super::{Done, label};
+use super::Done;
+use crate::jobs::label;
 
 /// A period, a zone, the key that older versions use at [`FIRST`], and a time in the next slot.
 const CHANGED: [(&str, &str, &str, &str); 6] = [
@@ -42,7 +43,7 @@ impl Fleet {
     }
 
     async fn run(&self, period: &str, zone: &str) -> &'static str {
-        label(&self.client.once_per(period, "job").tz(zone).run(async |_| Done::Ok(1)).await.unwrap())
+        label(&self.client.job("job").period(period).tz(zone).run(async |_| Done::Ok(1)).await.unwrap())
     }
 
     /// Writes the marker that an older version leaves.
@@ -111,11 +112,11 @@ async fn a_stale_constant_key_is_replaced_with_the_new_lifetime() {
 async fn forget_removes_the_markers_of_both_versions() {
     for (period, zone, old_key, _) in CHANGED {
         let fleet = Fleet::new();
-        let once = fleet.client.once_per(period, "job").tz(zone);
+        let job = fleet.client.job("job").period(period).tz(zone);
         fleet.run_old(period, zone, old_key).await;
-        assert!(once.forget().await.unwrap(), "{period} {zone}");
+        assert!(job.forget().await.unwrap(), "{period} {zone}");
         assert_eq!(fleet.run(period, zone).await, "ran", "{period} {zone}");
-        assert!(once.forget().await.unwrap(), "{period} {zone}");
+        assert!(job.forget().await.unwrap(), "{period} {zone}");
         assert_eq!(fleet.marks().await, [], "{period} {zone}");
     }
 }

@@ -1,6 +1,6 @@
-//! Run-once: the first caller runs the work, and another takes over if it does not finish.
+//! The marker of a key or period: the first caller runs the work, and another takes over if it does not finish.
 
-mod periods;
+mod old_keys;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use leasehold::config::{DEFAULT_TTL, OnceAfter};
 use leasehold::sim::{InjectedFault, Sim};
-use leasehold::{Code, Error, Leasehold, LockName, MarkerKind, OnceOutcome, OnceRun, Op, Store};
+use leasehold::{Code, Error, JobOutcome, JobRun, LockName, MarkerKind, Op, Skip, Store};
 
+use super::label;
 use crate::support::ledger::client_with_ledger_faults;
 use crate::support::simulated::{poll_and_drop, settle};
 use crate::support::{is_free, ms, secs};
@@ -17,17 +18,7 @@ use crate::support::{is_free, ms, secs};
 /// The result of the work in these tests.
 type Done = Result<u32, String>;
 
-/// Returns a one-word label for the outcome.
-fn label<T, E>(outcome: &OnceOutcome<T, E>) -> &'static str {
-    match outcome {
-        OnceOutcome::Ran(Ok(_)) => "ran",
-        OnceOutcome::Ran(Err(_)) => "failed",
-        OnceOutcome::AlreadyDone { .. } => "done",
-        OnceOutcome::InProgress(_) => "busy",
-    }
-}
-
-async fn marks(store: &dyn Store, name: &str) -> usize {
+pub(super) async fn marks(store: &dyn Store, name: &str) -> usize {
     store.ledger().unwrap().marks(MarkerKind::Once, &LockName::parse(name).unwrap()).await.unwrap().len()
 }
 
@@ -35,15 +26,15 @@ async fn marks(store: &dyn Store, name: &str) -> usize {
 async fn runs_once_and_returns_the_remembered_value() {
     let sim = Sim::new();
     let client = sim.client();
-    let once = client.once("report:2025-06-03").note("building");
+    let job = client.job("report:2025-06-03").key("done").note("building");
     // Failed work leaves no marker.
-    let failed = once.run(async |_| Done::Err("no paper".to_owned())).await.unwrap();
-    assert!(matches!(failed, OnceOutcome::Ran(Err(error)) if error == "no paper"));
-    let ran = once
-        .run(async |run: &OnceRun| {
+    let failed = job.run(async |_| Done::Err("no paper".to_owned())).await.unwrap();
+    assert!(matches!(failed, JobOutcome::Ran(Err(error)) if error == "no paper"));
+    let ran = job
+        .run(async |run: &JobRun| {
             assert_eq!(run.check().unwrap(), run.token());
             // A concurrent caller learns who is running the work.
-            let OnceOutcome::InProgress(busy) = once.run(async |_| Done::Ok(0)).await.unwrap() else {
+            let JobOutcome::Skipped(Skip::Held(busy)) = job.run(async |_| Done::Ok(0)).await.unwrap() else {
                 panic!("the work is in progress");
             };
             assert_eq!(busy.holder.unwrap().note.text(), Some("building"));
@@ -52,10 +43,10 @@ async fn runs_once_and_returns_the_remembered_value() {
         })
         .await
         .unwrap();
-    assert!(matches!(ran, OnceOutcome::Ran(Ok(17))));
+    assert!(matches!(ran, JobOutcome::Ran(Ok(17))));
     sim.advance(secs(7)).await;
-    let again = once.run(async |_| -> Done { panic!("the work ran a second time") }).await.unwrap();
-    let OnceOutcome::AlreadyDone { by, age, remembered, .. } = again else {
+    let again = job.run(async |_| -> Done { panic!("the work ran a second time") }).await.unwrap();
+    let JobOutcome::Skipped(Skip::Done { by, age, remembered, .. }) = again else {
         panic!("the work is already done")
     };
     assert_eq!(by, client.owner().id());
@@ -64,8 +55,8 @@ async fn runs_once_and_returns_the_remembered_value() {
     assert_eq!(remembered.text(), r#"["seventeen",17]"#);
     assert_eq!(remembered.value::<(String, u32)>().unwrap(), ("seventeen".to_owned(), 17));
     assert!(remembered.value::<u32>().is_err());
-    assert!(once.forget().await.unwrap() && !once.forget().await.unwrap());
-    assert_eq!(label(&once.run(async |_| Done::Ok(1)).await.unwrap()), "ran");
+    assert!(job.forget().await.unwrap() && !job.forget().await.unwrap());
+    assert_eq!(label(&job.run(async |_| Done::Ok(1)).await.unwrap()), "ran");
     assert!(client.inspect("report:2025-06-03").await.unwrap().holders.is_empty(), "the lease is released");
 }
 
@@ -79,7 +70,7 @@ async fn one_of_many_waiters_runs() {
             let sim = sim.clone();
             let ran = ran.clone();
             tokio::spawn(async move {
-                let done = async |run: &OnceRun| {
+                let done = async |run: &JobRun| {
                     sim.sleep(ms(20)).await;
                     run.remember_text("receipt").unwrap();
                     // The first attempt fails and the second succeeds.
@@ -89,14 +80,14 @@ async fn one_of_many_waiters_runs() {
                         Done::Ok(2)
                     }
                 };
-                client.once("x").run_within(DEFAULT_TTL / 2, done).await.unwrap()
+                client.job("x").key("done").wait(DEFAULT_TTL / 2).run(done).await.unwrap()
             })
         })
         .collect();
     let mut labels = Vec::new();
     for one in all {
         let outcome = sim.until(one).await.unwrap();
-        if let OnceOutcome::AlreadyDone { remembered, .. } = &outcome {
+        if let JobOutcome::Skipped(Skip::Done { remembered, .. }) = &outcome {
             assert_eq!(remembered.as_ref().map(|text| text.text()), Some("receipt"));
         }
         labels.push(label(&outcome));
@@ -111,8 +102,9 @@ async fn timeout_reports_the_running_holder() {
     let sim = Sim::new();
     let client = sim.client();
     let _busy = client.lock("x").acquire().await.unwrap();
-    let outcome = sim.until(client.once("x").run_within(ms(20), async |_| Done::Ok(0))).await.unwrap();
-    assert!(matches!(outcome, OnceOutcome::InProgress(busy) if busy.holder.is_some()));
+    let outcome =
+        sim.until(client.job("x").key("done").wait(ms(20)).run(async |_| Done::Ok(0))).await.unwrap();
+    assert!(matches!(outcome, JobOutcome::Skipped(Skip::Held(busy)) if busy.holder.is_some()));
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
@@ -124,7 +116,8 @@ async fn marker_write_is_retried() {
         ("silent", InjectedFault::Silent),
     ] {
         let outcome = client
-            .once(name)
+            .job(name)
+            .key("done")
             .run(async |_| {
                 store.next(Op::Ledger, fault, 3);
                 Done::Ok(1)
@@ -132,15 +125,15 @@ async fn marker_write_is_retried() {
             .await;
         assert_eq!(label(&outcome.unwrap()), "ran", "{fault:?}");
         assert_eq!(marks(&*store, name).await, 1, "{fault:?}");
-        assert_eq!(label(&client.once(name).run(async |_| Done::Ok(1)).await.unwrap()), "done");
+        assert_eq!(label(&client.job(name).key("done").run(async |_| Done::Ok(1)).await.unwrap()), "done");
     }
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn loss_before_the_marker_is_an_error_and_allows_a_rerun() {
     let (store, client) = client_with_ledger_faults();
-    let once = client.once("x");
-    let unmarked = once
+    let job = client.job("x").key("done");
+    let unmarked = job
         .run(async |_| {
             store.always(Op::Ledger, InjectedFault::Refused);
             store.always(Op::Renew, InjectedFault::Refused);
@@ -152,7 +145,7 @@ async fn loss_before_the_marker_is_an_error_and_allows_a_rerun() {
     assert!(unmarked.to_string().contains("the work is done, but could not be marked as done"), "{unmarked}");
     assert!(unmarked.help().is_some());
     store.heal();
-    let again = once.run_within(DEFAULT_TTL * 10, async |_| Done::Ok(2)).await.unwrap();
+    let again = job.clone().wait(DEFAULT_TTL * 10).run(async |_| Done::Ok(2)).await.unwrap();
     assert_eq!(label(&again), "ran");
 }
 
@@ -161,7 +154,7 @@ async fn marker_from_another_client_is_an_error() {
     let sim = Sim::new();
     let client = sim.client();
     let store = sim.faults(&client);
-    let once = client.once("x");
+    let job = client.job("x").key("done");
     let theirs = leasehold::Marker {
         kind: MarkerKind::Once,
         name: LockName::parse("x").unwrap(),
@@ -171,7 +164,7 @@ async fn marker_from_another_client_is_an_error() {
         lasting: DEFAULT_TTL * 100,
         age: Duration::ZERO,
     };
-    let both = once
+    let both = job
         .run(async |_| {
             // Simulate a lease that expires while its marker is in flight, so that another runner writes one
             // first.
@@ -182,7 +175,7 @@ async fn marker_from_another_client_is_an_error() {
         .unwrap_err();
     assert_eq!(both.code(), Code::LOST);
     assert!(both.to_string().contains("other/1/one had already marked it as done"), "{both}");
-    let later = once.run(async |_| Done::Ok(2)).await.unwrap();
+    let later = job.run(async |_| Done::Ok(2)).await.unwrap();
     assert_eq!(label(&later), "done");
 }
 
@@ -192,7 +185,8 @@ async fn loss_stops_the_work_and_leaves_no_marker() {
     let client = sim.client();
     let store = sim.faults(&client);
     let stopped = client
-        .once("x")
+        .job("x")
+        .key("done")
         .run(async |_| {
             client.clock().advance(secs(3600));
             std::future::pending::<Done>().await
@@ -207,15 +201,15 @@ async fn after_start_never_starts_twice() {
     let sim = Sim::new();
     let client = sim.client();
     let store = sim.faults(&client);
-    let once = client.once("x").after(OnceAfter::Start);
-    let failed = once
+    let job = client.job("x").key("done").after(OnceAfter::Start);
+    let failed = job
         .run(async |_| {
             assert_eq!(marks(&*store, "x").await, 1, "the marker is written before the work");
             Done::Err("cut short".into())
         })
         .await;
     assert_eq!(label(&failed.unwrap()), "failed");
-    assert_eq!(label(&once.run(async |_| Done::Ok(1)).await.unwrap()), "done");
+    assert_eq!(label(&job.run(async |_| Done::Ok(1)).await.unwrap()), "done");
 }
 
 #[tokio::test]
@@ -224,11 +218,11 @@ async fn period_follows_the_wall_clock_and_zone() {
     let client = sim.client();
     let clock = client.clock();
     // The frozen clock starts at midnight, UTC, on 2026-01-01.
-    let utc = client.once_per("daily", "x");
-    let berlin = client.once_per("daily", "x").tz("Europe/Berlin");
+    let utc = client.job("x").period("daily");
+    let berlin = client.job("x").period("daily").tz("Europe/Berlin");
     let all = async |expected: [&str; 2]| {
-        for (once, expected) in [&utc, &berlin].into_iter().zip(expected) {
-            assert_eq!(label(&once.run(async |_| Done::Ok(1)).await.unwrap()), expected);
+        for (job, expected) in [&utc, &berlin].into_iter().zip(expected) {
+            assert_eq!(label(&job.run(async |_| Done::Ok(1)).await.unwrap()), expected);
         }
     };
     all(["ran", "done"]).await;
@@ -241,7 +235,7 @@ async fn period_follows_the_wall_clock_and_zone() {
     assert!(utc.forget().await.unwrap(), "the same slot, two hours later: forgotten");
     all(["ran", "done"]).await;
     // By default a marker lasts for two periods, measured by the store's clock.
-    let short = client.once_per("daily", "short").remember(secs(60));
+    let short = client.job("short").period("daily").remember(secs(60));
     assert_eq!(label(&short.run(async |_| Done::Ok(1)).await.unwrap()), "ran");
     sim.advance(secs(61)).await;
     assert!(label(&short.run(async |_| Done::Ok(1)).await.unwrap()) == "ran", "the marker expires");
@@ -250,19 +244,21 @@ async fn period_follows_the_wall_clock_and_zone() {
 #[tokio::test]
 async fn invalid_options_fail_before_running() {
     let client = Sim::new().client();
-    let never = async |_: &OnceRun| -> Done { panic!("the work must not run") };
+    let never = async |_: &JobRun| -> Done { panic!("the work must not run") };
     for wrong in [
-        client.once_per("dayly", "x"),
-        client.once_per("daily", "x").tz("Mars/Olympus"),
-        client.once("x").remember(Duration::ZERO),
-        client.once("x").note("\n"),
-        client.once(""),
+        client.job("x").key("done").remember(Duration::ZERO),
+        client.job("x").key("done").note("\n"),
+        client.job("").key("done"),
     ] {
         assert!(wrong.run(never).await.is_err(), "{wrong:?}");
     }
-    let long =
-        client.once("y").run(async |run: &OnceRun| run.remember_text("x".repeat(70_000))).await.unwrap();
-    assert!(matches!(long, OnceOutcome::Ran(Err(Error::Config(_)))));
+    let long = client
+        .job("y")
+        .key("done")
+        .run(async |run: &JobRun| run.remember_text("x".repeat(70_000)))
+        .await
+        .unwrap();
+    assert!(matches!(long, JobOutcome::Ran(Err(Error::Config(_)))));
 }
 
 #[tokio::test]
@@ -275,14 +271,14 @@ async fn cancellation_leaves_nothing() {
         for held in [false, true] {
             let name = format!("x:{steps}:{held}");
             let blocker = if held { Some(other.lock(&name).acquire().await.unwrap()) } else { None };
-            let once = client.once(&name);
+            let job = client.job(&name).key("done");
             poll_and_drop(
                 &sim,
                 steps,
-                once.run_within(DEFAULT_TTL, async |_| std::future::pending::<Done>().await),
+                job.clone().wait(DEFAULT_TTL).run(async |_| std::future::pending::<Done>().await),
             )
             .await;
-            poll_and_drop(&sim, steps, once.run(async |_| std::future::pending::<Done>().await)).await;
+            poll_and_drop(&sim, steps, job.run(async |_| std::future::pending::<Done>().await)).await;
             if let Some(blocker) = blocker {
                 blocker.release().await.unwrap();
             }
@@ -290,22 +286,12 @@ async fn cancellation_leaves_nothing() {
             assert!(is_free(&other, &name).await, "nothing is left");
             assert_eq!(marks(&*store, &name).await, 0);
             // If the work completes, it is either marked as done or run again.
-            poll_and_drop(&sim, steps, once.run(async |_| Done::Ok(1))).await;
+            poll_and_drop(&sim, steps, job.run(async |_| Done::Ok(1))).await;
             settle(&sim).await;
             assert!(is_free(&other, &name).await, "nothing is left");
-            let again = other.once(&name).run(async |_| Done::Ok(1)).await.unwrap();
+            let again = other.job(&name).key("done").run(async |_| Done::Ok(1)).await.unwrap();
             assert!(matches!(label(&again), "ran" | "done"));
             assert_eq!(marks(&*store, &name).await, 1);
         }
     }
-}
-
-#[test]
-fn futures_are_send() {
-    fn send<T: Send>(_: &T) {}
-    let client = Leasehold::memory();
-    let once = client.once("x");
-    send(&once.run(async |run: &OnceRun| run.check()));
-    send(&once.run_within(DEFAULT_TTL, async |run: &OnceRun| run.check()));
-    send(&once.forget());
 }
