@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::poison::IgnorePoison as _;
+use crate::store_support::stable_hash;
 use crate::{ClaimId, Queue, QueueEntry};
 
 /// A notification for a waiter.
@@ -22,11 +23,10 @@ pub enum Notification {
 pub struct WaiterTag(pub u64);
 
 impl WaiterTag {
-    /// Hashes the id with FNV-1a, which unlike std's hasher is stable across versions.
+    /// Hashes the id. Every version computes the same tag.
     #[must_use]
     pub fn of(id: ClaimId) -> Self {
-        let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        Self(id.to_bytes().into_iter().fold(0xcbf2_9ce4_8422_2325, step))
+        Self(stable_hash(&id.to_bytes()))
     }
 }
 
@@ -148,5 +148,10 @@ mod tests {
         assert!(!subscription.heard(mark).await);
         drop(subscription);
         assert!(registry.is_empty(), "a finished wait must be removed");
+    }
+
+    #[test]
+    fn tag_is_stable() {
+        assert_eq!(WaiterTag::of(ClaimId::from_bytes([7; 16])), WaiterTag(0xed32_d4b8_dc66_ecf5));
     }
 }

@@ -10,6 +10,7 @@ mod dial;
 pub mod durations;
 mod failure;
 mod foreign;
+mod hash;
 mod listings;
 mod names;
 mod patience;
@@ -17,6 +18,7 @@ pub mod retention;
 pub mod row_limits;
 pub mod shell;
 pub mod stages;
+pub mod text_file;
 mod tls;
 mod unbatched;
 
@@ -34,6 +36,7 @@ pub use default_file::{Lookup, PROCESS_VARIABLES, absolute_variable, default_dat
 pub use dial::connect_promptly;
 pub use failure::never_connected;
 pub use foreign::{foreign_entry, foreign_owner};
+pub use hash::stable_hash;
 pub use listings::Listings;
 pub use names::{PAGE_SIZE, cursor_at, escape, hex_id, is_listed, name_at, unescape_name};
 pub use patience::{Patience, within};

@@ -12,7 +12,7 @@ mod windows_path;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
-use percent_encoding::percent_decode_str;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 pub use redact::redact;
 pub use scheme::Scheme;
 use scheme::Syntax;
@@ -343,7 +343,7 @@ fn encode(f: &mut fmt::Formatter<'_>, text: &str, reserved: &str) -> fmt::Result
         // The parser would trim it from the end of the URL.
         let trailing_blank = c.is_whitespace() && index + c.len_utf8() == text.len();
         if c == '%' || c.is_control() || trailing_blank || reserved.contains(c) {
-            c.encode_utf8(&mut [0; 4]).bytes().try_for_each(|byte| write!(f, "%{byte:02X}"))?;
+            write!(f, "{}", utf8_percent_encode(c.encode_utf8(&mut [0; 4]), NON_ALPHANUMERIC))?;
         } else {
             f.write_char(c)?;
         }

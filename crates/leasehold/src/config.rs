@@ -45,13 +45,13 @@ pub use choice::{
     Wait,
 };
 pub(crate) use duration::MIN_HISTORY_KEEP;
-pub use duration::{parse_duration, parse_history_keep};
+pub use duration::parse_history_keep;
 pub(crate) use enclosing::Enclosing;
 use error::with_source;
 use file::{Contents, File};
 pub use leasehold_core::redact;
 #[doc(inline)]
-pub use leasehold_core::store_support::durations::exact;
+pub use leasehold_core::store_support::durations::{exact, parse_duration};
 use leasehold_core::{Code, ConfigError};
 pub use lock::{DEFAULT_TTL, LockSettings};
 pub use log_to::LogTo;

@@ -8,6 +8,7 @@ mod summary;
 
 use std::time::Duration;
 
+use leasehold_core::store_support::stable_hash;
 pub use outcome::{Outcome, SkipReason};
 pub(crate) use record::PLACEHOLDER_PROGRAM;
 pub use record::{Leftovers, RecordText, SeenRun, is_placeholder};
@@ -34,8 +35,7 @@ pub fn utc(micros: u64) -> Option<String> {
 
 /// Returns a short stand-in for a name, which may be too long to be part of another. It is FNV-1a, and is stored.
 pub(crate) fn digest(name: &str) -> String {
-    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    format!("{:016x}", name.bytes().fold(0xcbf2_9ce4_8422_2325, step))
+    format!("{:016x}", stable_hash(name.as_bytes()))
 }
 
 /// Returns whether a slot's key begins with a year, as that of every period does.
@@ -47,4 +47,14 @@ pub(crate) fn is_dated(slot: &str) -> bool {
 #[must_use]
 pub fn host_of(id: &str) -> &str {
     id.split('/').next().unwrap_or(id)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn digest_is_stable() {
+        assert_eq!(super::digest(""), "cbf29ce484222325");
+        assert_eq!(super::digest("hourly"), "9d5999861f162700");
+        assert_eq!(super::digest("é:1"), "f84da6c6f2217850");
+    }
 }

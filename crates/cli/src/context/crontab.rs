@@ -6,6 +6,8 @@ pub(crate) mod unlocked;
 use std::fmt;
 use std::path::Path;
 
+use leasehold::bindings::text_file::without_byte_order_mark;
+
 use self::shell_words::{Script, Word};
 
 pub(crate) const PROGRAM: &str = "leasehold";
@@ -29,7 +31,7 @@ pub(crate) fn problem(message: impl Into<String>, fix: impl Into<String>) -> Pro
 
 /// Returns every line with its number, and without spaces around it. A line may end with LF, CRLF or CR.
 pub(crate) fn all_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let all = text.trim_start_matches('\u{feff}').split('\n');
+    let all = without_byte_order_mark(text).split('\n');
     let all = all.flat_map(|line| line.trim_end_matches('\r').split('\r'));
     (1..).zip(all.map(str::trim))
 }

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io::Read as _;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::UrlError;
 use crate::poison::IgnorePoison as _;
+use crate::store_support::text_file::read_bytes;
 
 /// The maximum size of any file, in MiB. A system's whole CA bundle takes about a quarter of one.
-const MAX_FILE_MIB: usize = 4;
+const MAX_FILE_MIB: u64 = 4;
 
 /// Starts the path of a [`MemoryFile`].
 const IN_MEMORY: &str = "in-memory:";
@@ -61,13 +62,10 @@ impl Drop for MemoryFile {
 ///
 /// Fails if the file cannot be read, or is too large.
 pub fn read_file(option: &str, path: &Path) -> Result<Vec<u8>, UrlError> {
-    let mut bytes = Vec::new();
     let shown = path.display();
-    let max = MAX_FILE_MIB << 20;
-    let read = std::fs::File::open(path).and_then(|file| file.take(max as u64 + 1).read_to_end(&mut bytes));
-    match read {
-        Ok(size) if size <= max => Ok(bytes),
-        Ok(_) => Err(UrlError::new(
+    match std::fs::File::open(path).and_then(|file| read_bytes(file, MAX_FILE_MIB)) {
+        Ok(bytes) => Ok(bytes),
+        Err(error) if error.kind() == ErrorKind::FileTooLarge => Err(UrlError::new(
             format!("{option}={shown} is larger than {MAX_FILE_MIB} MiB"),
             "check that this is the right file",
         )),

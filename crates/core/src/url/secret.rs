@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::UrlError;
 use super::files::RotatedFile;
+use crate::store_support::text_file::without_byte_order_mark;
 use crate::{BootTime, Clock};
 
 /// The maximum length of a secret. It leaves room for a cloud provider's token.
@@ -66,7 +67,7 @@ impl fmt::Debug for Secret {
 /// lines.
 fn one_line(bytes: &[u8]) -> Option<&str> {
     let text = str::from_utf8(bytes).ok()?;
-    let mut lines = text.strip_prefix('\u{feff}').unwrap_or(text).split('\n');
+    let mut lines = without_byte_order_mark(text).split('\n');
     let secret = lines.next()?;
     let secret = secret.strip_suffix('\r').unwrap_or(secret);
     let is_valid = (1..=MAX_SECRET_BYTES).contains(&secret.len()) && !secret.contains('\0');

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::{Endpoint, Secret, StoreUrl, UrlError, files, secret};
+use crate::store_support::durations::parse_duration;
 
 /// The default request timeout and its allowed range.
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -57,7 +58,7 @@ impl StoreUrl {
     ///
     /// # Units and defaults
     ///
-    /// A whole number followed by `ms`, `s`, `m` or `h`.
+    /// A number with a unit, such as `1500ms`, `1.5s` or `2m`.
     ///
     /// # Errors
     ///
@@ -70,7 +71,7 @@ impl StoreUrl {
         help: &str,
     ) -> Result<Duration, UrlError> {
         let Some(text) = self.options.get(option) else { return Ok(default) };
-        let duration = parse_duration(text).filter(|duration| within.contains(duration));
+        let duration = parse_duration(text).ok().filter(|duration| within.contains(duration));
         duration
             .ok_or_else(|| UrlError::new(format!("invalid value {option}={text:?}"), format!("write {help}")))
     }
@@ -136,19 +137,6 @@ impl StoreUrl {
     }
 }
 
-fn parse_duration(text: &str) -> Option<Duration> {
-    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let scale = match unit {
-        "ms" => 1,
-        "s" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return None,
-    };
-    let millis = number.parse::<u64>().ok()?.checked_mul(scale)?;
-    Some(Duration::from_millis(millis))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -159,18 +147,12 @@ mod tests {
 
     #[test]
     fn durations_need_a_unit_and_are_bounded() {
-        for (text, millis) in [("0s", 0), ("15ms", 15), ("2s", 2000), ("3m", 180_000), ("1h", 3_600_000)] {
-            assert_eq!(parse_duration(text), Some(Duration::from_millis(millis)), "{text}");
-        }
-        for bad in ["", "5", "ms", "s5", "-1s", "1.5s", "1 s", "1S", "1d", "99999999999999999h"] {
-            assert_eq!(parse_duration(bad), None, "{bad}");
-        }
         let timeout = |text: &str| url(&format!("etcd://a?timeout={text}")).timeout();
         assert_eq!(url("etcd://a").timeout().unwrap(), DEFAULT_TIMEOUT);
-        for (text, millis) in [("10ms", 10), ("60s", 60_000), ("1m", 60_000)] {
+        for (text, millis) in [("10ms", 10), ("1.5s", 1500), ("60s", 60_000), ("1m", 60_000)] {
             assert_eq!(timeout(text).unwrap(), Duration::from_millis(millis));
         }
-        for bad in ["9ms", "61s", "0s", "2"] {
+        for bad in ["9ms", "61s", "0s", "2", "ms", "s5", "-1s", "1d", "99999999999999999h"] {
             let error = timeout(bad).unwrap_err();
             assert_eq!(error.to_string(), format!("invalid value timeout={bad:?}"));
             assert_eq!(error.help(), "write 10ms to 60s, such as timeout=1500ms");

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{ClaimId, ConfigError, Entry, Error, Lost, LostReason, Note, Result, Token};
+use leasehold_core::store_support::hex_id;
+use leasehold_core::{ConfigError, Entry, Error, Lost, LostReason, Note, Result, Token};
 
 use self::sharing::Sharing;
 use self::stored::Stored;
@@ -154,7 +155,7 @@ impl TimedLock {
         let note = note_of(label).ok();
         let has_label = |holder: &&Entry| {
             note.as_deref().is_some_and(|note| holder.note.text() == Some(note))
-                || hex(holder.id).as_bytes() == label
+                || hex_id(holder.id).as_bytes() == label
         };
         let holder = snapshot.holders.iter().find(has_label);
         Ok(holder.and_then(|holder| LeaseTicket::of(&snapshot.name, holder)).map(|it| self.adopt(client, it)))
@@ -190,10 +191,6 @@ fn note_of(label: &[u8]) -> Result<String> {
         return Err(ConfigError::new(message).into());
     }
     Ok(note)
-}
-
-fn hex(id: ClaimId) -> String {
-    format!("{:032x}", u128::from_be_bytes(id.to_bytes()))
 }
 
 /// Returns the ticket of a detached lease that has just been acquired, without waiting for the engine.
@@ -284,7 +281,7 @@ impl TimedLease {
 
     /// Returns a label that only this lease has, or `None` for [`Timer::Process`].
     pub fn default_label(&self) -> Option<String> {
-        self.ticket.as_ref().map(|ticket| hex(ticket.claim.id))
+        self.ticket.as_ref().map(|ticket| hex_id(ticket.claim.id))
     }
 
     /// Returns the time until the timeout, if this process keeps it.

@@ -8,9 +8,9 @@ use leasehold_core::{Code, ConfigError, Reach};
 use serde::Deserialize;
 use serde::de::{self, Deserializer};
 
-use super::duration::parse_duration;
 use super::error::{invalid, one_line};
 use super::exact;
+use super::parse_duration;
 
 macro_rules! choices {
     ($($(#[$doc:meta])+ $name:ident { $($(#[$word_doc:meta])+ $variant:ident = $word:literal),+ $(,)? })+) => { $(

@@ -1,10 +1,11 @@
 //! The schema and parser of a configuration file.
 
 use std::collections::BTreeMap;
-use std::io::{ErrorKind, Read};
+use std::io::ErrorKind;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
+use leasehold_core::store_support::text_file::read_text;
 use leasehold_core::{Code, ConfigError, StoreUrl};
 use serde::Deserialize;
 use serde::de::{self, Deserializer};
@@ -19,9 +20,6 @@ use super::log_to::LogTo;
 use super::pattern::Pattern;
 use super::{Origin, Setting};
 use crate::sys::{self, Access};
-
-/// Maximum size of a configuration file.
-const MAX_BYTES: u64 = 1 << 20;
 
 /// The contents of one file. An unknown key is an error that lists the valid keys, so a misspelled `ttl`
 /// cannot silently fall back to the default.
@@ -175,13 +173,15 @@ impl File {
         // Check the open file instead of the path, so that it cannot be replaced between the check and the
         // read.
         let Access { is_trusted, is_world_readable } = sys::access(&file).map_err(unreadable)?;
-        let mut bytes = Vec::new();
-        file.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(unreadable)?;
-        if bytes.len() as u64 > MAX_BYTES {
-            return Err(ConfigError::new(format!("the configuration file {shown} is over 1 MiB")));
-        }
-        let text = String::from_utf8(bytes)
-            .map_err(|_| ConfigError::new(format!("the configuration file {shown} is not UTF-8 text")))?;
+        let text = read_text(file).map_err(|error| match error.kind() {
+            ErrorKind::FileTooLarge => {
+                ConfigError::new(format!("the configuration file {shown} is over 1 MiB"))
+            }
+            ErrorKind::InvalidData => {
+                ConfigError::new(format!("the configuration file {shown} is not UTF-8 text"))
+            }
+            _ => unreadable(error),
+        })?;
         let contents = parse(&text).map_err(|error| {
             let place = error.line.map_or_else(String::new, |line| format!(" line {line}"));
             let help = error.help.as_deref().unwrap_or("leasehold explain config   lists all keys");

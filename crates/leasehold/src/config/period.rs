@@ -2,6 +2,7 @@
 //! [`Leasehold::once_per`](crate::Leasehold::once_per) share this code, so their markers match.
 
 mod aligned;
+mod compact;
 pub(crate) mod cron;
 pub(crate) mod lookalike;
 pub(crate) mod spring;
@@ -14,9 +15,9 @@ use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone, TimeZoneDatabase};
 use leasehold_core::ConfigError;
 
-use super::duration::{parse_compact, parse_duration};
+use self::compact::parse_compact;
 use super::error::invalid;
-use super::exact;
+use super::{exact, parse_duration};
 
 /// Default marker lifetime for a constant key, which has no period to derive one from.
 const KEY_LIFETIME: Duration = Duration::from_secs(30 * DAY);
@@ -85,7 +86,7 @@ impl Period {
             "monthly" => return Ok(Self::Monthly),
             _ => {}
         }
-        if let Ok(length) = parse_compact(text) {
+        if let Some(length) = parse_compact(text) {
             return Self::every(length);
         }
         let key = Self::parse_key(text)?;
@@ -96,7 +97,7 @@ impl Period {
             || (unit != text && MISSPELT.contains(&unit.to_ascii_lowercase().as_str()))
             || (letters && MISSPELT.contains(&text.to_ascii_lowercase().as_str()));
         if typo {
-            // No version takes `5min` for a key. Other long spellings, such as `1h 30m` and `24H`, are keys, and stay so.
+            // `5min` is never a key. Other long spellings, such as `1h 30m` and `24H`, are.
             if let Ok(length) = parse_duration(text) {
                 return Self::every(length);
             }
@@ -143,8 +144,8 @@ impl Period {
             "@yearly" | "@annually" => Some(Self::Cron("0 0 1 1 *".to_owned())),
             _ => match Self::parse_plain(text) {
                 Ok(Self::Text(_)) | Err(_) => cron::normalize(text).map(Self::Cron),
-                // With whitespace around it, `5min` is a key in older versions.
-                Ok(Self::Every(_)) if parse_compact(text).is_err() => None,
+                // With whitespace around it, `5min` is a key, which stored markers may have.
+                Ok(Self::Every(_)) if parse_compact(text).is_none() => None,
                 Ok(period) => Some(period),
             },
         }

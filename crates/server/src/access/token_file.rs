@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use leasehold::bindings::text_file::read_text;
 use leasehold::config::Pattern;
 use leasehold::{Code, ConfigError};
 use serde::Deserialize;
@@ -14,7 +14,6 @@ use toml::Spanned;
 
 use super::Right;
 
-const MAX_BYTES: u64 = 1 << 20;
 const MIN_SECRET_LENGTH: usize = 16;
 const KEYS: [&str; 8] = ["token", "name", "secret", "read", "lock", "admin", "output", "trigger"];
 const FORM: &str =
@@ -57,11 +56,8 @@ pub(super) struct Tokens(HashMap<[u8; 32], Arc<Token>>);
 
 impl Tokens {
     pub(super) fn read(path: &Path) -> Result<Self, ConfigError> {
-        let mut text = String::new();
-        let read = File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_string(&mut text));
-        let tokens = match read {
-            Ok(length) if length as u64 > MAX_BYTES => Err("it is larger than 1 MiB".to_owned()),
-            Ok(_) => Self::parse(text.trim_start_matches('\u{feff}')),
+        let tokens = match File::open(path).and_then(read_text) {
+            Ok(text) => Self::parse(&text),
             Err(error) => Err(error.to_string()),
         };
         tokens.map_err(|problem| {

@@ -2,7 +2,6 @@
 //!
 //! A Lease is kept as JSON, so that an update preserves the fields of other programs and of newer clusters.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,9 +45,7 @@ pub(crate) fn object_name(key: &Key) -> String {
     let mut object = format!("lh-{}-{}", kind.as_str(), readable.to_ascii_lowercase());
     object.extend((!object.ends_with('-')).then_some('-'));
     let digest = ring::digest::digest(&ring::digest::SHA256, name.as_bytes());
-    for byte in &digest.as_ref()[..16] {
-        _ = write!(object, "{byte:02x}");
-    }
+    object.push_str(&hex::encode(&digest.as_ref()[..16]));
     object
 }
 

@@ -76,5 +76,5 @@ pub(crate) fn random_id() -> Result<String> {
             format!("cannot generate random bytes: {error}"),
         )
     })?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(bytes))
 }

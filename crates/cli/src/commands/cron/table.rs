@@ -3,11 +3,12 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::Read as _;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold::bindings::text_file::read_text_lossy;
 use leasehold::config::{Config, LockSettings, StoreChoice, StoreDown, exact};
 use leasehold::jobs::schedule::{CrontabLine, Firings, ScheduledJob};
 use leasehold::{Code, Scheme, Zone};
@@ -32,7 +33,6 @@ use crate::runner::capture::options::OUTPUT_VARIABLE;
 use crate::runner::plan::options::OptionArgs;
 use crate::runner::plan::{Plan, required};
 
-const MAX_BYTES: u64 = 1 << 20;
 /// The most further bad lines that an error lists.
 const MAX_LISTED: usize = 10;
 const OVERRUN_ADVICE: &str = "; if its runs may overlap, give the line --overlap N";
@@ -160,19 +160,16 @@ impl Source {
 }
 
 fn read(path: &Path) -> Result<String, Problem> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes))
-        .map_err(|error| problem(format!("cannot read it: {error}"), "give the path of a crontab"))?;
-    if bytes.len() as u64 > MAX_BYTES {
-        return Err(problem("it is larger than 1 MiB", "split it, and start a scheduler for each part"));
-    }
     // A comment may be in another encoding.
-    let text = String::from_utf8_lossy(&bytes).into_owned();
+    let text = File::open(path).and_then(read_text_lossy).map_err(|error| match error.kind() {
+        ErrorKind::FileTooLarge => {
+            problem(error.to_string(), "split it, and start a scheduler for each part")
+        }
+        _ => problem(format!("cannot read it: {error}"), "give the path of a crontab"),
+    })?;
     if text.contains('\0') {
         let number = crontab::all_lines(&text).take_while(|(_, line)| !line.contains('\0')).count() + 1;
-        let message = format!("line {number} has a NUL, so the file is UTF-16 or binary");
-        return Err(problem(message, "save it as UTF-8 text"));
+        return Err(problem(format!("line {number} has a NUL"), "save it as UTF-8 text"));
     }
     Ok(text)
 }

@@ -116,7 +116,7 @@ fn an_unusable_file_is_refused() {
     let env = Fixture::sqlite();
     let utf16: Vec<_> = TABLE.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for (bytes, expected) in [
-        (utf16, "UTF-16"),
+        (utf16, "line 1 has a NUL"),
         (b"# a\n# b\0".to_vec(), "line 2 has a NUL"),
         (b"\x1b[32m# a".to_vec(), "line 1: the line starts with a control character"),
         (b"# nothing\n".to_vec(), "has no job"),

@@ -23,7 +23,7 @@ pub fn lock_name(key: &str) -> Result<LockName, ConfigError> {
     if let Some(name) = LockName::parse_plain(key).ok().filter(|_| !key.contains(HASH_MARK)) {
         return Ok(name);
     }
-    let hash = hex(&Sha256::digest(key));
+    let hash = hex::encode(Sha256::digest(key));
     let with_start = |start: &str| LockName::parse_plain(&format!("{start}{HASH_MARK}{hash}"));
     let mut starts = (1..=MAX_START_BYTES).rev().filter_map(|length| key.get(..length));
     let name = starts.find_map(|start| with_start(start).ok()).map_or_else(|| with_start("key"), Ok);
@@ -38,7 +38,7 @@ impl Fingerprint {
     /// Hashes the content with the lock's name, so that the store does not show which keys had equal requests.
     #[must_use]
     pub fn new(name: &str, content: &[u8]) -> Self {
-        Self(hex(&Sha256::new().chain_update(name).chain_update([0]).chain_update(content).finalize()))
+        Self(hex::encode(Sha256::new().chain_update(name).chain_update([0]).chain_update(content).finalize()))
     }
 
     /// Returns its first 64 bits.
@@ -47,11 +47,6 @@ impl Fingerprint {
         self.0.truncate(16);
         self.0
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Key names. Each lock has its own key range as a queue, in the layout that `etcdctl lock` uses.
 
-use leasehold_core::store_support::{escape, hex_id, unescape_name};
+use leasehold_core::store_support::{escape, hex_id, stable_hash, unescape_name};
 use leasehold_core::{ClaimId, LockName, MarkerKind, fault};
 
 /// The name of the cooldown key. It is not a claim, but lies in the queue's range so that third-party clients
@@ -196,9 +196,7 @@ fn is_lease_id(text: &[u8]) -> bool {
 /// share a lease.
 fn derive_lease_id(queue: &[u8], id: ClaimId, purpose: u64) -> i64 {
     let id = u128::from_be_bytes(id.to_bytes());
-    let mut mixed = queue.iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    });
+    let mut mixed = stable_hash(queue);
     for part in [(id >> 64) as u64, id as u64, purpose] {
         mixed = mix(mixed ^ part);
     }
@@ -251,6 +249,11 @@ mod tests {
             assert!(seen.insert(keys.queue));
         }
         assert_eq!(lock_name("lock/", &keys("a").for_claim(ClaimId::from_bytes([1; 16])).tombstone), None);
+    }
+
+    #[test]
+    fn lease_id_is_stable() {
+        assert_eq!(derive_lease_id(b"lock/a/", ClaimId::from_bytes([7; 16]), 1), 0x0e16_9e48_497c_45a4);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use http::HeaderValue;
 use kube::config::AuthInfo;
 use leasehold_adapter::{Failure, Result};
 use leasehold_core::poison::IgnorePoison as _;
+use leasehold_core::store_support::text_file::read_text;
 use leasehold_core::{BootTime, StoreErrorKind};
 
 /// The interval at which client-go reads the file.
@@ -52,9 +53,9 @@ async fn read(path: PathBuf) -> Result<HeaderValue> {
         .help("check tokenFile in the kubeconfig, or automountServiceAccountToken in the pod")
     };
     let file = path.clone();
-    let text = tokio::task::spawn_blocking(move || std::fs::read_to_string(file)).await;
+    let text = tokio::task::spawn_blocking(move || std::fs::File::open(file).and_then(read_text)).await;
     let text = text.unwrap_or_else(|error| Err(error.into())).map_err(|error| unusable(error.to_string()))?;
-    let token = text.trim_start_matches('\u{feff}').trim();
+    let token = text.trim();
     let header = HeaderValue::try_from(format!("Bearer {token}")).ok().filter(|_| !token.is_empty());
     let mut header = header.ok_or_else(|| unusable("it must contain one token".to_owned()))?;
     header.set_sensitive(true);

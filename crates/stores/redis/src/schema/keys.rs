@@ -243,17 +243,16 @@ impl fmt::Display for Hex {
 
 /// Writes two hex digits per byte. Avoids `write!`, which is slow because it pads one zero at a time.
 pub(crate) fn write_hex<const N: usize>(bytes: &[u8; N], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let digits = bytes.map(hex_pair);
-    f.write_str(std::str::from_utf8(digits.as_flattened()).map_err(|_| fmt::Error)?)
-}
-
-fn hex_pair(byte: u8) -> [u8; 2] {
-    [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)])
+    let mut pairs = [[0; 2]; N];
+    let digits = pairs.as_flattened_mut();
+    hex::encode_to_slice(bytes, digits).map_err(|_| fmt::Error)?;
+    f.write_str(std::str::from_utf8(digits).map_err(|_| fmt::Error)?)
 }
 
 pub(crate) fn hex_digits(id: ClaimId) -> [u8; 32] {
     let mut digits = [0; 32];
-    digits.copy_from_slice(id.to_bytes().map(hex_pair).as_flattened());
+    // It fails only if the lengths do not match.
+    _ = hex::encode_to_slice(id.to_bytes(), &mut digits);
     digits
 }
 
@@ -387,5 +386,12 @@ mod tests {
         for other in ["", "0123456789abcdef0123456789abcdef0", "a-secret", "leasehold"] {
             assert!(!is_own_value(other), "{other}");
         }
+    }
+
+    #[test]
+    fn claim_id_is_32_digits_in_lower_case() {
+        let id = ClaimId::from_bytes(0x0001_0a0f_10a0_ff00_0123_4567_89ab_cdef_u128.to_be_bytes());
+        assert_eq!(hex(id), "00010a0f10a0ff000123456789abcdef");
+        assert_eq!(hex_digits(id), hex(id).as_bytes());
     }
 }

@@ -27,6 +27,7 @@ pub(crate) fn parse_owner(text: &str) -> Owner {
     }
 }
 
+/// A field as it is stored. Unlike `percent_encoding`, this leaves non-ASCII text alone and writes lower case.
 struct Escaped<'a>(&'a str);
 
 impl fmt::Display for Escaped<'_> {

@@ -275,8 +275,7 @@ fn push_element(text: &mut String, value: &Value) {
         }
         Value::Bytes(bytes) => {
             text.push_str(r"\\x");
-            let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-            text.extend(digits.filter_map(|digit| char::from_digit(digit.into(), 16)));
+            text.push_str(&hex::encode(bytes));
         }
     }
 }

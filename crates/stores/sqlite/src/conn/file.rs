@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use leasehold_core::{Code, StoreErrorKind};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use rusqlite::config::DbConfig;
 use rusqlite::limits::Limit;
 use rusqlite::{Connection, OpenFlags};
@@ -194,13 +195,8 @@ fn check_contents(path: &Path, size: u64) -> Result<()> {
 
 /// Percent-encodes a path for a SQLite URI.
 fn escaped(path: &Path) -> String {
-    let bytes = path.as_os_str().as_encoded_bytes().iter();
-    bytes.fold(String::new(), |text, byte| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'/' | b'-' | b'.' | b'_' => {
-            text + &char::from(*byte).to_string()
-        }
-        _ => text + &format!("%{byte:02x}"),
-    })
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_');
+    percent_encode(path.as_os_str().as_encoded_bytes(), ESCAPED).to_string()
 }
 
 fn connect(path: &Path) -> Result<Connection> {
@@ -347,6 +343,6 @@ mod tests {
 
     #[test]
     fn paths_are_percent_encoded() {
-        assert_eq!(escaped(Path::new("/a b/c?d#e%f")), "/a%20b/c%3fd%23e%25f");
+        assert_eq!(escaped(Path::new("/a b/c?d#e%f")), "/a%20b/c%3Fd%23e%25f");
     }
 }

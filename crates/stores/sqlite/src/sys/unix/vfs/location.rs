@@ -8,6 +8,8 @@ use std::ffi::c_int;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use leasehold_core::store_support::stable_hash;
+
 use crate::sys::unix::vfs::Status;
 use crate::sys::unix::vfs::database::SHARED;
 use crate::sys::unix::vfs::descriptor::{Access, Bytes, Descriptor, Lock};
@@ -64,12 +66,21 @@ fn lock(database: &Descriptor, own: c_int, path: &Path) -> Status<bool> {
 /// Returns the byte of a location. A directory has the same device and inode wherever it is mounted.
 fn byte_of(path: &Path) -> Option<c_int> {
     let directory = path.parent()?.metadata().ok()?;
-    let device = directory.dev().to_le_bytes();
-    let inode = directory.ino().to_le_bytes();
-    let bytes = device.iter().chain(&inode).chain(path.file_name()?.as_encoded_bytes());
-    // FNV-1a, because the standard library's hash may change between releases.
-    let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
-    });
-    Some(LOCATIONS.start + (hash % LOCATIONS.count as u64) as c_int)
+    Some(byte_for(directory.dev(), directory.ino(), path.file_name()?.as_encoded_bytes()))
+}
+
+fn byte_for(device: u64, inode: u64, file_name: &[u8]) -> c_int {
+    let hash = stable_hash(&[&device.to_le_bytes(), &inode.to_le_bytes(), file_name].concat());
+    LOCATIONS.start + (hash % LOCATIONS.count as u64) as c_int
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn byte_of_a_location_is_stable() {
+        let offset = 0x99cf_ce8f_d2d8_c042_u64 % LOCATIONS.count as u64;
+        assert_eq!(byte_for(1, 2, b"locks.db"), LOCATIONS.start + offset as c_int);
+    }
 }
