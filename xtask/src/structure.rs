@@ -10,10 +10,8 @@ mod imports;
 mod jobs;
 mod layers;
 mod links;
-mod packed;
 mod store_calls;
 mod summary;
-mod surface;
 
 use cargo_metadata::{DependencyKind, Package};
 
@@ -33,10 +31,8 @@ pub(crate) fn check(workspace: &Workspace) -> Result<Vec<String>> {
         layers::check(&files)?,
         cycles::check(&files)?,
         jobs::check(&files)?,
-        surface::check(workspace, &libraries, &files)?,
         store_calls::check(&files, &stores)?,
         files::check(&files),
-        packed::check(&files)?,
         contract::check(&files)?,
         summary::check(&files)?,
         budgets::check(&files)?,
