@@ -2,7 +2,6 @@
 
 mod bench;
 mod book;
-mod ci;
 mod command;
 mod context;
 mod deny;
@@ -58,8 +57,6 @@ enum Command {
     Test(test::Args),
     /// Runs the formatters, linters and type checkers of every language
     Lint(lint::Args),
-    /// Runs the default tier, and the lints beside it at idle priority; fails if anything is skipped
-    Ci,
     /// Runs the command's sweeps over every store: faults, limits, combined features, old and new clients
     Extended(extended::Args),
     /// Runs a long test, and records the result
@@ -83,7 +80,6 @@ fn main() -> ExitCode {
     let result = match Cli::parse().command {
         Command::Test(args) => test::run(&args),
         Command::Lint(args) => lint::run(&args),
-        Command::Ci => ci::run(),
         Command::Extended(args) => extended::run(&args),
         Command::Prove(args) => prove::run(&args),
         Command::Measure(args) => measure::run(&args),

@@ -1,5 +1,7 @@
 //! `cargo xtask test`: runs the parts of one tier.
 
+mod with_lints;
+
 use crate::Result;
 use crate::context::{Context, Tier};
 use crate::parts::runner::STORES;
@@ -31,6 +33,9 @@ pub(crate) struct Args {
     /// Tests the code that macOS runs, by compiling the workspace with `--cfg leasehold_portable`
     #[arg(long)]
     portable: bool,
+    /// Also the lints, at idle priority while the tests wait; only with the whole default tier
+    #[arg(long, conflicts_with_all = ["parts", "quick", "full", "store", "filter", "portable"])]
+    lint: bool,
     /// Fails if anything is skipped
     #[arg(long)]
     strict: bool,
@@ -80,5 +85,8 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
         threads: args.test_threads,
         ..Context::new(args.tier())?
     };
+    if args.lint {
+        return with_lints::run(&selected, &context, args.strict);
+    }
     sequence::run(&selected, &context, args.strict)
 }

@@ -1,10 +1,10 @@
-//! `cargo xtask ci`: the default tier, with the lints on the processor time that its tests leave unused.
+//! `cargo xtask test --lint`: the default tier, with the lints on the processor time that its tests leave unused.
 
 use crate::Result;
 use crate::command::Priority;
 use crate::context::{Context, Tier};
 use crate::parts::sequence::{self, Sequence};
-use crate::parts::{LINTS, Part, TESTS};
+use crate::parts::{LINTS, Part};
 use crate::servers::on_path;
 
 /// The parts of the default tier, grouped by when they run.
@@ -21,27 +21,27 @@ struct Stages {
 }
 
 impl Stages {
-    fn new() -> Self {
-        let of_tier = |parts: &'static [Part]| parts.iter().filter(|part| part.is_in(Tier::Default));
-        let builds: Vec<_> = of_tier(TESTS).take_while(|part| part.name != "tests").collect();
+    fn new(tests: &[&'static Part]) -> Self {
+        let builds: Vec<_> = tests.iter().copied().take_while(|part| part.name != "tests").collect();
         let (rust_tests, later_tests) =
-            of_tier(TESTS).skip(builds.len()).partition(|part| part.name == "tests");
-        let (clippy, short_lints) = of_tier(LINTS).partition(|part| part.name == "clippy");
+            tests.iter().copied().skip(builds.len()).partition(|part| part.name == "tests");
+        let lints = LINTS.iter().filter(|part| part.is_in(Tier::Default));
+        let (clippy, short_lints) = lints.partition(|part| part.name == "clippy");
         Self { builds, rust_tests, later_tests, short_lints, clippy }
     }
 }
 
-pub(crate) fn run() -> Result<bool> {
+/// Runs the tests and the lints, and returns whether all passed. With `strict`, a skip is a failure.
+pub(super) fn run(tests: &[&'static Part], context: &Context, strict: bool) -> Result<bool> {
     if !(on_path("chrt") && on_path("setsid")) {
         return Err("install util-linux, or run `cargo xtask lint` and `cargo xtask test`".into());
     }
-    let stages = Stages::new();
-    let context = Context::new(Tier::Default)?;
-    let mut sequence = Sequence::new(&context)?;
+    let stages = Stages::new(tests);
+    let mut sequence = Sequence::new(context)?;
     if sequence.run(&stages.builds)? {
-        run_tests_beside_lints(&stages, &context, &mut sequence)?;
+        run_tests_beside_lints(&stages, context, &mut sequence)?;
     }
-    Ok(sequence.finish(true))
+    Ok(sequence.finish(strict))
 }
 
 fn run_tests_beside_lints<'a>(
@@ -68,6 +68,7 @@ fn run_tests_beside_lints<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::parts::TESTS;
 
     fn names<'a>(parts: impl IntoIterator<Item = &'a Part>) -> Vec<&'static str> {
         parts.into_iter().filter(|part| part.is_in(Tier::Default)).map(|part| part.name).collect()
@@ -75,7 +76,8 @@ mod tests {
 
     #[test]
     fn runs_each_default_part_once_and_compiles_before_clippy_starts() {
-        let Stages { builds, rust_tests, later_tests, short_lints, clippy } = Stages::new();
+        let tests: Vec<_> = TESTS.iter().filter(|part| part.is_in(Tier::Default)).collect();
+        let Stages { builds, rust_tests, later_tests, short_lints, clippy } = Stages::new(&tests);
         assert_eq!(names(builds.clone()), ["build", "servers", "doctests", "mutants", "programs"]);
         assert_eq!(names([builds, rust_tests, later_tests].concat()), names(TESTS));
         assert_eq!(names(clippy), ["clippy"]);
