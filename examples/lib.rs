@@ -20,9 +20,5 @@ mod jobs {}
 mod idempotent {}
 
 #[cfg(doctest)]
-#[doc = include_str!("../OLDER_VERSIONS.md")]
-mod older_apis {}
-
-#[cfg(doctest)]
 #[doc = concat!("```\n", include_str!("fencing.rs"), "```")]
 mod fencing {}

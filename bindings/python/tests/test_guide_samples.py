@@ -12,7 +12,7 @@ import pytest
 from conftest import TIMEOUT
 from pages import CONTINUED, ROOT
 
-PAGES = ["README.md", "OLDER_VERSIONS.md", *CONTINUED]
+PAGES = ["README.md", *CONTINUED]
 SAMPLE = re.compile(r"^```python\n(.*?)^```(?:\n\n```text\n(.*?)^```)?", re.DOTALL | re.MULTILINE)
 SEPARATOR = "--- next sample ---"
 

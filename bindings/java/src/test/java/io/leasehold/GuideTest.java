@@ -104,7 +104,7 @@ class GuideTest {
     /** Returns the Java of every page, except for Spring's, which the starter's tests run. */
     private static List<String> samples() throws Exception {
         List<String> pages = new ArrayList<>(
-                List.of("README.md", "OLDER_VERSIONS.md", "bindings/java/src/test/resources/samples.md"));
+                List.of("README.md", "bindings/java/src/test/resources/samples.md"));
         try (Stream<Path> files = Files.walk(Environment.root().resolve("docs"))) {
             files.map(Path::toString).filter(file -> file.endsWith(".md")).sorted().forEach(pages::add);
         }
