@@ -370,8 +370,7 @@ impl<'a> Bookkeeper<'a> {
                 ))
             }
             Warning::TwoZones { .. } => self.printer.warn(format_args!("{text}, with --tz or CRON_TZ")),
-            Warning::WithoutAlias(_)
-            | Warning::WithoutResult(_)
+            Warning::WithoutResult(_)
             | Warning::RanTwice(_)
             | Warning::NotYetMarked(_)
             | Warning::EndNotStored(_) => {

@@ -270,8 +270,6 @@ impl Remembered {
 /// Something that needs attention, but does not change the outcome of a run.
 #[derive(Debug)]
 pub enum Warning {
-    /// The marker is stored, but its alias for older versions is not.
-    WithoutAlias(Error),
     /// The marker is stored, but the result to remember did not fit.
     WithoutResult(Error),
     /// Another run's marker was there first.
@@ -306,9 +304,6 @@ impl fmt::Display for Warning {
     /// Writes a sentence without its subject, which is the job's name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::WithoutAlias(error) => {
-                write!(f, "is marked as done, but an older version may run it: {error}")
-            }
             Self::WithoutResult(error) => {
                 write!(f, "is marked as done, but later callers will not get its result: {error}")
             }

@@ -21,8 +21,6 @@ const FORGOTTEN_MARGIN: Duration = Duration::from_secs(3600);
 pub(crate) enum Written {
     /// The marker is stored.
     Made,
-    /// The marker is stored, but its alias is not: an older version may repeat the job.
-    WithoutAlias(Error),
     /// Another run's marker was there first.
     Already(Box<Marker>),
 }
@@ -41,43 +39,17 @@ pub(crate) async fn write(
     slot_marker: &SlotMarker,
     mut retry: impl FnMut(&Error) -> bool,
 ) -> Result<Written> {
-    let SlotMarker { marker, alias, slot, replaces } = slot_marker;
+    let SlotMarker { marker, slot, replaces } = slot_marker;
     let now = client.clock().wall_micros();
-    let is_irrelevant = |other: &Marker| !slot.is_done_by(other, now) && slot.rival(other, now).is_none();
+    let is_irrelevant = |other: &Marker| !slot.is_done_by(other, now) && !slot.is_rival(other, now);
     let is_replaced =
         |other: &Marker| is_irrelevant(other) || (replaces.is_some() && row_of(other) == *replaces);
-    if let Some(existing) = put(client, marker, is_replaced, &mut retry).await? {
-        let Some(rival) = slot.rival(&existing, now) else { return Ok(Written::Already(existing)) };
-        if let Some(existing) = put(client, &beside(marker), |_| false, &mut retry).await? {
-            return Ok(Written::Already(existing));
-        }
-        if slot.keep() > rival.keep()
-            && let Err(error) = displace(client, marker, &existing, &mut retry).await
-        {
-            return Ok(Written::WithoutAlias(error));
-        }
+    let mut existing = put(client, marker, is_replaced, &mut retry).await?;
+    if existing.as_ref().is_some_and(|other| slot.is_rival(other, now)) {
+        let beside = Marker { key: beside_key(marker), ..marker.clone() };
+        existing = put(client, &beside, |_| false, &mut retry).await?;
     }
-    let Some(alias) = alias else { return Ok(Written::Made) };
-    Ok(match put(client, alias, |marker| slot.may_replace_with_alias(marker), &mut retry).await {
-        Ok(_) => Written::Made,
-        Err(error) => Written::WithoutAlias(error),
-    })
-}
-
-fn beside(marker: &Marker) -> Marker {
-    Marker { key: beside_key(marker), ..marker.clone() }
-}
-
-/// Gives a slot's key to the marker of the longer period, because older versions look only there. The key is empty for a
-/// moment, so both markers are first stored beside it.
-async fn displace(
-    client: &Leasehold,
-    longer: &Marker,
-    shorter: &Marker,
-    retry: &mut impl FnMut(&Error) -> bool,
-) -> Result<()> {
-    put(client, &beside(shorter), |_| false, retry).await?;
-    put(client, longer, |existing| existing.text == shorter.text, retry).await.map(drop)
+    Ok(existing.map_or(Written::Made, Written::Already))
 }
 
 /// Stores a marker, replacing an existing one if it is `replaceable`. Otherwise returns the existing marker.
@@ -110,7 +82,7 @@ async fn put(
     }
 }
 
-/// Removes a run's own marker and alias, and returns whether the marker was found. Retries like [`write()`].
+/// Removes a run's own marker, and returns whether it was found. Retries like [`write()`].
 ///
 /// # Errors
 ///
@@ -124,16 +96,21 @@ pub(crate) async fn withdraw(
     slot_marker: &SlotMarker,
     mut retry: impl FnMut(&Error) -> bool,
 ) -> Result<bool> {
-    let SlotMarker { marker, alias, slot, replaces: _ } = slot_marker;
-    let beside = slot.may_share_key().then(|| beside(marker));
+    let SlotMarker { marker, slot, replaces: _ } = slot_marker;
+    let mut keys = vec![marker.key.clone()];
+    if slot.may_share_key() {
+        keys.push(beside_key(marker));
+    }
+    // A run that was resumed from its handle may have stored a copy, which would keep the slot done.
+    keys.extend(slot.six_field_key().map(str::to_owned));
     let mut found = false;
-    for marker in std::iter::once(marker).chain(&beside).chain(alias) {
-        found |= persist(client, RemoveOwn(marker.clone()), &mut retry).await?;
+    for key in keys {
+        found |= persist(client, RemoveOwn(Marker { key, ..marker.clone() }), &mut retry).await?;
     }
     Ok(found)
 }
 
-/// Removes every marker of a slot, under its current key and under older ones. Returns whether the slot was done.
+/// Removes every marker that counts for a slot, and its aliases. Returns whether the slot was done.
 ///
 /// # Errors
 ///
@@ -154,7 +131,7 @@ pub async fn forget(client: &Leasehold, name: &LockName, slot: &PeriodSlot) -> R
     let mut changed = false;
     for marker in &markers {
         let counts = slot.is_done_by(marker, now);
-        if counts || slot.blocks_old_versions(marker) {
+        if counts || slot.has_alias(marker) {
             if counts {
                 forget_row(client, marker).await?;
             }

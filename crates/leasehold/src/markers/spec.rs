@@ -11,8 +11,8 @@ use crate::config::period::{Period, Zone, cron, lookalike, spring};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OnceSpec {
     pub(super) period: Period,
-    /// The original text, if older versions parse it as a constant key and this version as a schedule.
-    pub(super) old_key: Option<String>,
+    /// The text as it was written, if it is a schedule in crontab syntax or has whitespace around it.
+    pub(super) spelling: Option<String>,
     /// Whether it was given as a key, so that it is never a schedule.
     pub(super) literal: bool,
 }
@@ -22,8 +22,8 @@ impl FromStr for OnceSpec {
 
     fn from_str(text: &str) -> Result<Self, ConfigError> {
         let period = on_days_of_both_numberings(text).map_or_else(|| text.parse(), Ok)?;
-        let old_key = (Period::parse_plain(text)? != period).then(|| text.to_owned());
-        Ok(Self { period, old_key, literal: false })
+        let spelling = (Period::parse_plain(text)? != period).then(|| text.to_owned());
+        Ok(Self { period, spelling, literal: false })
     }
 }
 
@@ -35,7 +35,7 @@ fn on_days_of_both_numberings(text: &str) -> Option<Period> {
 
 impl From<Period> for OnceSpec {
     fn from(period: Period) -> Self {
-        Self { period, old_key: None, literal: false }
+        Self { period, spelling: None, literal: false }
     }
 }
 
@@ -46,7 +46,7 @@ impl OnceSpec {
     ///
     /// If it is empty, too long, or has a control character.
     pub fn key(text: &str) -> Result<Self, ConfigError> {
-        Ok(Self { period: Period::parse_key(text)?, old_key: None, literal: true })
+        Ok(Self { period: Period::parse_key(text)?, spelling: None, literal: true })
     }
 
     /// The parsed period.
@@ -63,7 +63,7 @@ impl OnceSpec {
 
     /// Returns a text that parses to the same value.
     pub(crate) fn text(&self) -> String {
-        self.old_key.clone().unwrap_or_else(|| self.period.to_string())
+        self.spelling.clone().unwrap_or_else(|| self.period.to_string())
     }
 
     /// Whether it is a constant key, which has a single slot.
@@ -77,13 +77,8 @@ impl OnceSpec {
         !self.is_constant() && self.weekday_advice().is_none()
     }
 
-    /// Whether version 0.1.3 takes this schedule for a constant key.
-    pub(super) fn is_newer_than_0_1_3(&self) -> bool {
-        self.weekday_advice().is_some() || self.old_key.as_deref().is_some_and(cron::counts_from_last_day)
-    }
-
-    pub(super) fn weekday_advice(&self) -> Option<&'static str> {
-        cron::weekday_advice(self.old_key.as_ref()?)
+    fn weekday_advice(&self) -> Option<&'static str> {
+        cron::weekday_advice(self.spelling.as_ref()?)
     }
 
     /// Returns a warning if this was probably meant as a schedule, but is a constant key or has numbered weekdays.

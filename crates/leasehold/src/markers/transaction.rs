@@ -16,12 +16,9 @@ pub(crate) struct Transaction {
 }
 
 impl Transaction {
-    /// Writes the marker of a slot, and its alias in place of `old_alias`.
-    pub(crate) fn of_slot(marker: SlotMarker, old_alias: Option<Marker>) -> Self {
-        Self {
-            removals: old_alias.map(Removal::of_marker).into_iter().collect(),
-            markers: marker.into_markers(),
-        }
+    /// Writes the marker of a slot.
+    pub(crate) fn of_slot(marker: SlotMarker) -> Self {
+        Self { removals: Vec::new(), markers: vec![marker.into_marker()] }
     }
 
     /// Sends it once, and returns whether each of its markers is new. Returns `None` if the store has no transactions, or

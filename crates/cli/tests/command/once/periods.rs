@@ -17,7 +17,7 @@ impl AsyncLedger<Vec<Marker>> for Markers {
     }
 }
 
-/// The keys of a lock's `--once` markers, aliases included, in order.
+/// The keys of a lock's `--once` markers, in order.
 pub(super) fn marker_keys(store: &Fixture, name: &str) -> Vec<String> {
     let markers = tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
         let client = Leasehold::connect(&store.direct_url()).await.unwrap();
@@ -78,7 +78,7 @@ fn crontab_spellings_run_once_in_every_slot_on_redis() {
         let run = |time| calendar.job(name, &["--once", period], time, "America/New_York");
         assert_eq!([run("2027-01-05T07:00:01Z"), run(same), run(next)], [RAN, SKIPPED, RAN], "{period}");
     }
-    assert_eq!(marker_keys(&calendar.0, "nickname"), ["2027-01-05", "2027-01-06", "@daily"]);
+    assert_eq!(marker_keys(&calendar.0, "nickname"), ["2027-01-05", "2027-01-06"]);
 }
 
 #[test]
@@ -118,7 +118,8 @@ fn once_key_in_a_file_is_literal_and_a_stronger_once_replaces_it_on_sqlite() {
         assert_eq!(job(&store, name, &[]).code, Some(0));
     }
     assert_eq!(marker_keys(&store, "a"), ["@yearly"]);
-    assert_eq!(marker_keys(&store, "b").len(), 2, "a slot and its alias");
+    assert_eq!(marker_keys(&store, "b").len(), 1);
+    assert_ne!(marker_keys(&store, "b"), ["@yearly"]);
     store.write_config("[run]\nonce_key = 'k'\nonce = 'daily'\n");
     assert_eq!(job(&store, "a", &[]).code, Some(78));
 }

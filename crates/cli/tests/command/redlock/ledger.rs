@@ -101,7 +101,7 @@ fn a_marker_on_any_node_counts() {
 #[test]
 fn a_marker_replaces_an_alias_while_a_node_is_down() {
     let Some(quorum) = Quorum::start() else { return };
-    // Outside UTC, a slot also gets an alias for older versions, which may have the key of the next slot.
+    // Outside UTC, a stored alias may have the key of the next slot.
     let alias = r#"1|4000000000000000|other|{"kind":"alias"}"#;
     for server in &quorum.nodes.servers {
         query(server, &["HSET", "lh:{lock:job}:m:once", "key", alias]).unwrap();

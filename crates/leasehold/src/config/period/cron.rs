@@ -146,11 +146,6 @@ fn days_before_last(item: &str) -> Option<i8> {
     item.strip_prefix(['L', 'l'])?.strip_prefix('-')?.parse().ok().filter(|count| (1..=30).contains(count))
 }
 
-/// Returns whether an expression has a day such as `L-3`.
-pub(crate) fn counts_from_last_day(expression: &str) -> bool {
-    expression.split([' ', ',']).any(|item| days_before_last(item).is_some())
-}
-
 /// Rewrites what only some crons accept into what every version of Leasehold reads: `0/5` in five fields, whole names
 /// such as `monday`, and a seventh field for any year.
 pub(crate) fn in_standard_form(expression: &str) -> String {

@@ -85,7 +85,6 @@ impl OwnMarker {
         state.progress = if written.is_ok() { Progress::Written } else { Progress::Failed };
         match written {
             Ok(Written::Made) => Ok(None),
-            Ok(Written::WithoutAlias(error)) => Ok(Some(Warning::WithoutAlias(error))),
             Ok(Written::Already(existing)) => {
                 state.marker = None;
                 Ok(Some(Warning::RanTwice(existing)))
@@ -143,17 +142,17 @@ pub(crate) async fn eviction_warning(client: &Leasehold) -> Option<String> {
 
 /// Fails if the store has no room for this marker. The job would otherwise run at every attempt.
 pub(crate) async fn make_room(client: &Leasehold, marker: SlotMarker) -> Result<()> {
-    client.read_ledger(MakeRoom(marker.into_markers())).await?
+    client.read_ledger(MakeRoom(marker.into_marker())).await?
 }
 
 /// A full store is its result, so that only an outage is waited out.
 #[derive(Clone)]
-struct MakeRoom(Vec<Marker>);
+struct MakeRoom(Marker);
 
 impl AsyncLedger<Result<()>> for MakeRoom {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Result<()>>> {
         Box::pin(async move {
-            match ledger.make_room_for(&self.0).await {
+            match ledger.make_room_for(&[self.0]).await {
                 Err(error) if !is_full(&error) => Err(error),
                 result => Ok(result),
             }

@@ -27,8 +27,6 @@ pub(crate) struct Facts {
     pub(crate) are_pauses_hidden: bool,
     /// The marker that says that the slot is done.
     pub(crate) marker: Option<Marker>,
-    /// The marker that the alias of the slot's own will replace.
-    pub(crate) old_alias: Option<Marker>,
     /// Whether the next slot has begun, by this host's clock.
     pub(crate) is_slot_over: bool,
     /// Whether a later slot has begun to run.
@@ -95,7 +93,6 @@ impl Facts {
             let own = if let LockState::Own(token) = lock { Token::new(token) } else { None };
             let own = own.filter(|_| target.nested_lock.is_none());
             facts.marker = slot.find(&markers, now).filter(|it| !markers::is_start_of(it, own)).cloned();
-            facts.old_alias = slot.old_alias(&markers).cloned();
             facts.is_slot_over = once.slot(now).key() != slot.key();
             facts.is_superseded |= scope.other_runs && slot.has_later_marker(&markers, now);
         }

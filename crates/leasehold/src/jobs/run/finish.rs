@@ -261,7 +261,7 @@ impl<L: HeldLease> Finishing<'_, L> {
         self.run.spec().slot_marker(self.client, &self.run.writes.runner, remembered, self.committed)
     }
 
-    /// Sends the marker of a success together with the release, or with its alias and the ending of its attempt. Returns
+    /// Sends the marker of a success together with the release, or with the ending of its attempt. Returns
     /// whether all those markers were new, or `None` if the store needs separate requests.
     async fn send_combined(&self, marker: SlotMarker, final_writes: FinalWrites) -> Option<Result<bool>> {
         let writes = &self.run.writes;
@@ -274,7 +274,7 @@ impl<L: HeldLease> Finishing<'_, L> {
             let outcome = self.lease.mark_and_release(marker.into_only_marker()?).await?;
             return Some(outcome.map(|outcome| outcome == MarkerOutcome::Made));
         }
-        let mut transaction = Transaction::of_slot(marker, self.run.findings.old_alias.clone());
+        let mut transaction = Transaction::of_slot(marker);
         let mut has_end = false;
         if let Some(text) = writes.unstored_end()
             && let Ok(Some((series, lasting))) = spec.series(self.client)

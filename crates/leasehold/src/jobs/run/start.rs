@@ -6,7 +6,7 @@ use std::pin::pin;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join3;
-use leasehold_core::{Marker, Owner, Result};
+use leasehold_core::{Owner, Result};
 
 use super::record::{self, NewestAttempt};
 use super::spec::RunSpec;
@@ -30,8 +30,6 @@ use crate::markers::{self, Relation};
 /// What a start has found, and the rest of the run needs.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// The marker that the run's alias will replace.
-    pub(super) old_alias: Option<Marker>,
     /// The job's definition in the list, if this start has changed it.
     pub(super) changed_definition: Option<Definition>,
     pub(super) newest_attempt: NewestAttempt,
@@ -74,7 +72,6 @@ pub(super) async fn start(
     starting.superseded =
         earlier.max_by_key(|attempt| (attempt.text.token, attempt.text.end.is_some())).cloned();
     let mut findings = Findings {
-        old_alias: facts.old_alias.clone(),
         changed_definition: None,
         newest_attempt: standby.newest_attempt(),
         has_caller_failed: standby.observations.has_failed,

@@ -107,7 +107,7 @@ mod tests {
             row: None,
             is_row_forever: false,
         };
-        let markers = done.marker(LockName::parse("a").unwrap(), done.keep(), stamp).into_markers();
+        let markers = [done.marker(LockName::parse("a").unwrap(), done.keep(), stamp).into_marker()];
         let is_done = slot.find(&markers, slot.start_micros().unwrap()).is_some();
         let work = serde_json::from_value(serde_json::json!(done.work())).unwrap();
         assert_eq!(slot.relation_to(&work) == Relation::Same, is_done, "{done:?} {slot:?}");

@@ -1,7 +1,9 @@
 //! A marker counts only for the work that it describes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use leasehold::config::{OnFail, OnceAfter};
 use leasehold::jobs::nested;
 use leasehold::markers::OnceSpec;
 use leasehold::{JobOutcome, Ledger as _, Marker, MarkerKind};
@@ -10,17 +12,96 @@ use serde_json::{Value, json};
 use super::{DAY, HOUR, MINUTE, World, label, name, succeed};
 
 impl World {
-    /// Returns the period of the marker that 344ab8f8 would find under `key`.
-    async fn period_under(&self, key: &str) -> Value {
-        let markers = self.store.marks_with_key(MarkerKind::Once, &name("db"), key).await.unwrap();
-        let text: Value = serde_json::from_str(&markers[0].text).unwrap();
-        assert_eq!(text["kind"], "slot");
-        text["period"].clone()
+    /// Returns the keys of the markers of the job `db`, in order.
+    async fn marker_keys(&self) -> Vec<String> {
+        let markers = self.store.marks(MarkerKind::Once, &name("db")).await.unwrap();
+        let mut keys: Vec<_> = markers.into_iter().map(|marker| marker.key).collect();
+        keys.sort();
+        keys
+    }
+
+    /// Stores the second marker that 0.1.6 writes beside the only marker of `db`. `fields` differ from the first one's.
+    async fn add_second_marker(&self, key: &str, fields: Value) {
+        let [first] = self.store.marks(MarkerKind::Once, &name("db")).await.unwrap().try_into().unwrap();
+        let mut text: BTreeMap<String, Value> = serde_json::from_str(&first.text).unwrap();
+        text.extend(fields.as_object().unwrap().clone());
+        let text = serde_json::to_string(&text).unwrap();
+        self.store.mark(&Marker { key: key.to_owned(), text, ..first }).await.unwrap();
     }
 }
 
 #[tokio::test]
-async fn two_periods_that_begin_together_both_run_and_the_longer_keeps_the_key() {
+async fn a_success_writes_one_marker() {
+    for (period, zone, key) in [
+        ("0 2 * * *", "UTC", "2026-01-01T02:00:00Z"),
+        ("0 0 2 * * ?", "UTC", "2026-01-01T02:00:00Z"),
+        ("0 0 2 L-30 * ?", "UTC", "2026-01-01T02:00:00Z"),
+        ("@daily", "UTC", "2026-01-01"),
+        ("12h", "Europe/Berlin", "2025-12-31T23:00:00Z"),
+    ] {
+        let world = World::new();
+        world.clock.advance(2 * HOUR);
+        let job = world.client.job("db").period(period).tz(zone);
+        assert_eq!([succeed(&job).await, succeed(&job).await], ["ran", "done"], "{period}");
+        assert_eq!(world.marker_keys().await, [key], "{period}");
+    }
+}
+
+/// A period, and how the text of its second marker differs from the first at 02:00.
+fn second_markers() -> [(&'static str, Value); 4] {
+    [
+        ("@daily", json!({"kind": "alias", "slot": "2026-01-01"})),
+        ("0 2 * * *", json!({"kind": "alias", "slot": "2026-01-01T02:00:00Z"})),
+        ("0 0 2 * * ?", json!({"slot": "2026-01-01T02:00:00Z"})),
+        ("0 0 2 L-30,L-29 * ?", json!({})),
+    ]
+}
+
+#[tokio::test]
+async fn forget_removes_a_stored_second_marker() {
+    for (period, fields) in second_markers() {
+        let world = World::new();
+        world.clock.advance(2 * HOUR);
+        let job = world.client.job("db").period(period).tz("UTC");
+        assert_eq!(succeed(&job).await, "ran", "{period}");
+        world.add_second_marker(period, fields).await;
+        assert_eq!(succeed(&job).await, "done", "{period}");
+        assert!(job.forget().await.unwrap(), "{period}");
+        assert_eq!(world.marker_keys().await, [""; 0], "{period}");
+        assert_eq!([succeed(&job).await, succeed(&job).await], ["ran", "done"], "{period}");
+    }
+}
+
+#[tokio::test]
+async fn a_stored_second_marker_does_not_count_for_the_next_slot() {
+    for (period, fields) in second_markers() {
+        let world = World::new();
+        world.clock.advance(2 * HOUR);
+        let job = world.client.job("db").period(period).tz("UTC");
+        assert_eq!(succeed(&job).await, "ran", "{period}");
+        world.add_second_marker(period, fields).await;
+        world.clock.advance(DAY);
+        assert_eq!([succeed(&job).await, succeed(&job).await], ["ran", "done"], "{period}");
+    }
+}
+
+#[tokio::test]
+async fn a_withdrawn_start_marker_takes_its_stored_copy_with_it() {
+    let period = "0 0 2 L-30 * ?";
+    let world = World::new();
+    world.clock.advance(2 * HOUR);
+    let job =
+        world.client.job("db").period(period).tz("UTC").after(OnceAfter::Start).on_fail(OnFail::Release);
+    let failed = job.run(async |_| {
+        world.add_second_marker(period, json!({})).await;
+        Err::<(), ()>(())
+    });
+    assert_eq!(label(&failed.await.unwrap()), "failed");
+    assert_eq!(world.marker_keys().await, [""; 0]);
+}
+
+#[tokio::test]
+async fn two_periods_that_begin_together_both_run_and_have_a_marker_each() {
     for order in [["* * * * *", "0 2 * * *"], ["0 2 * * *", "* * * * *"], ["15m", "0 2 * * *"]] {
         let world = World::new();
         world.clock.advance(2 * HOUR);
@@ -30,7 +111,10 @@ async fn two_periods_that_begin_together_both_run_and_the_longer_keeps_the_key()
                 assert_eq!(succeed(job).await, expected, "{order:?}");
             }
         }
-        assert_eq!(world.period_under("2026-01-01T02:00:00Z").await, "0 2 * * *", "{order:?}");
+        // Every release must compute the same key for the later marker.
+        let digest = if order[1] == "0 2 * * *" { "4e3146b21d1cae45" } else { "23ef7221b8f9676f" };
+        let key = "2026-01-01T02:00:00Z";
+        assert_eq!(world.marker_keys().await, [key.to_owned(), format!("{key}~{digest}")], "{order:?}");
         assert!(jobs[0].forget().await.unwrap());
         assert_eq!([succeed(&jobs[1]).await, succeed(&jobs[0]).await], ["done", "ran"], "{order:?}");
         world.clock.advance(HOUR);
@@ -79,7 +163,7 @@ async fn a_job_inside_a_run_of_the_same_period_in_another_zone_runs_every_night(
 }
 
 #[tokio::test]
-async fn six_fields_are_a_period_that_older_versions_respect() {
+async fn a_stored_marker_with_six_fields_as_its_key_counts_for_its_own_slot() {
     let world = World::new();
     let job = world.client.job("db").period("0 0 2 * * ?").tz("UTC");
     world.clock.advance(2 * HOUR);
@@ -96,7 +180,6 @@ async fn six_fields_are_a_period_that_older_versions_respect() {
     for _ in 0..3 {
         world.clock.advance(DAY);
         assert_eq!([succeed(&job).await, succeed(&job).await], ["ran", "done"]);
-        assert_eq!(world.period_under("0 0 2 * * ?").await, "0 0 2 * * ?");
     }
     assert_eq!(world.job().await.next_due, Some(world.clock.wall_micros() + 86_400_000_000));
 }

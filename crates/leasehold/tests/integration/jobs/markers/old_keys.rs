@@ -1,4 +1,4 @@
-//! Periods whose marker key differs from older versions', alone and in a half-upgraded fleet.
+//! Periods whose marker key differs from the one that 0.1.0 has stored.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +66,7 @@ impl Fleet {
 }
 
 #[tokio::test]
-async fn a_run_stops_older_versions_but_not_its_own_next_slot() {
+async fn a_run_writes_one_marker_that_does_not_stop_the_next_slot() {
     for (period, zone, old_key, next) in CHANGED {
         let fleet = Fleet::new();
         assert_eq!(
@@ -74,7 +74,8 @@ async fn a_run_stops_older_versions_but_not_its_own_next_slot() {
             ["ran", "done"],
             "{period}"
         );
-        assert!(fleet.marks().await.iter().any(|mark| mark.key == old_key), "{period} {zone}");
+        let [marker] = fleet.marks().await.try_into().unwrap();
+        assert_ne!(marker.key, old_key, "{period} {zone}");
         fleet.advance_to(next);
         assert_eq!(
             [fleet.run(period, zone).await, fleet.run(period, zone).await],
@@ -97,14 +98,12 @@ async fn an_older_versions_marker_counts_for_its_slot_only() {
 }
 
 #[tokio::test]
-async fn a_stale_constant_key_is_replaced_with_the_new_lifetime() {
+async fn a_stale_constant_key_stops_no_later_slot() {
     let fleet = Fleet::new();
     fleet.run_old("@daily", "UTC", "@daily").await;
     for day in ["2026-01-06T02:00:00Z", "2026-01-07T02:00:00Z"] {
         fleet.advance_to(day);
         assert_eq!(fleet.run("@daily", "UTC").await, "ran");
-        let alias = fleet.marks().await.into_iter().find(|mark| mark.key == "@daily").unwrap();
-        assert_eq!(alias.lasting, Duration::from_secs(2 * 86_400));
     }
 }
 
@@ -132,5 +131,10 @@ async fn an_older_hourly_marker_counts_in_every_zone_with_that_hour() {
 async fn an_alias_gives_way_to_a_marker_with_the_same_key() {
     let fleet = Fleet::new();
     assert_eq!(fleet.run("12h", "America/New_York").await, "ran");
+    let [marker] = fleet.marks().await.try_into().unwrap();
+    let text =
+        json!({"v": 1, "kind": "alias", "period": "12h", "tz": "America/New_York", "slot": marker.key});
+    let alias = Marker { key: "2026-01-05T12:00:00Z".to_owned(), text: text.to_string(), ..marker };
+    fleet.store.mark(&alias).await.unwrap();
     assert_eq!([fleet.run("12h", "UTC").await, fleet.run("12h", "UTC").await], ["ran", "done"]);
 }
