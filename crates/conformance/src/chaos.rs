@@ -318,10 +318,6 @@ impl Ledger for Chaos {
         self.call(Op::Ledger, async { self.inner_ledger()?.scan_records(scan).await }).await
     }
 
-    fn may_have_unlisted_jobs(&self) -> bool {
-        self.inner.ledger().is_none_or(Ledger::may_have_unlisted_jobs)
-    }
-
     async fn eviction_policy(&self) -> Option<String> {
         self.inner.ledger()?.eviction_policy().await
     }

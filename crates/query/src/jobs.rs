@@ -22,7 +22,7 @@ use crate::ledger::{self, ReadStates};
 use crate::patterns::{common_prefix, is_name};
 use crate::{listing, view};
 
-/// How many history records are searched for jobs that are not in the list yet.
+/// How many history records are searched for names that an overdue rule matches.
 pub const SEARCHED_RECORDS: usize = leasehold::jobs::list::SEARCHED_RECORDS;
 
 /// How to make a job obey pauses.
@@ -39,13 +39,13 @@ pub async fn read(
     let index = Index::read(client, config, Some(store)).await?;
     let exact = patterns.iter().filter(|pattern| is_name(pattern));
     let mut names: BTreeSet<_> = exact.filter_map(|name| LockName::parse(name.as_str()).ok()).collect();
-    let mut search = Search::default();
     if !patterns.iter().all(is_name) {
-        index.search(client, config, &mut search, common_prefix(patterns), SEARCHED_RECORDS).await?;
+        let mut search = Search::default();
+        search.advance(client, config, common_prefix(patterns), SEARCHED_RECORDS).await?;
         let matches = |name: &LockName| patterns.iter().any(|pattern| pattern.matches(name.as_str()));
         names.extend(index.names().chain(search.found()).filter(|name| matches(name)).cloned());
     }
-    index.jobs_after(client, config, &mut search, &names).await
+    index.jobs(client, config, &names).await
 }
 
 /// The jobs that a pause matches: those in the list, and others that have run lately.

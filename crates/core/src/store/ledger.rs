@@ -251,12 +251,6 @@ pub trait Ledger: Send + Sync {
         Ok(RecordPage { records: self.records(None, scan.after, scan.limit).await?, next: None })
     }
 
-    /// Returns whether versions before 0.1.2 may have used this store. They kept no list of jobs, so their jobs have to be
-    /// searched for in the history. The default is `true`.
-    fn may_have_unlisted_jobs(&self) -> bool {
-        true
-    }
-
     /// Returns the server setting that may drop a marker before it expires, such as
     /// `maxmemory-policy volatile-lru`. Returns `None` if there is no such setting or the server does not
     /// report it.

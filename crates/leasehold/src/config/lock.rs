@@ -143,14 +143,6 @@ impl Config {
         rules.map(|rule| rule.pattern.prefix()).chain(everything)
     }
 
-    /// Returns each pattern that has an overdue limit. `[run]` has `*`.
-    pub(crate) fn overdue_patterns(&self) -> impl Iterator<Item = &str> {
-        let contents = || self.files.iter().map(|file| &file.contents);
-        let rules = contents().flat_map(|file| &file.rules).filter(|rule| rule.options().overdue.is_some());
-        let everything = contents().any(|file| file.run.overdue.is_some()).then_some("*");
-        rules.map(|rule| rule.pattern.as_str()).chain(everything)
-    }
-
     /// Returns the shortest `history_keep` of any table, if one has that key.
     #[must_use]
     pub fn shortest_history_keep(&self) -> Option<Duration> {

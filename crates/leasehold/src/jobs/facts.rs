@@ -3,7 +3,6 @@
 //! [`read`] collects what a decision needs. The other modules each have one kind of stored fact.
 
 pub(crate) mod attempts;
-mod bookmark;
 pub(crate) mod commands;
 pub(crate) mod crontabs;
 pub(crate) mod days;

@@ -5,7 +5,6 @@ use leasehold_core::{Error, LockName, Result};
 use super::facts::attempts::SlotHistory;
 use super::facts::definition::Definition;
 use super::facts::entry::notes::Note;
-use super::facts::retry::unless_denied;
 use super::facts::{entry, marker, requests, schedules};
 use super::run::spec::RunSpec;
 use super::settings::{OnceSettings, Recording};
@@ -84,7 +83,7 @@ pub struct ListedPeriods {
 
 /// Reads the periods that the list of jobs has for a name.
 pub async fn listed_periods(client: &Leasehold, job: &LockName) -> Result<ListedPeriods> {
-    let entry = unless_denied(entry::read(client, job).await)?;
+    let entry = entry::read(client, job).await?;
     let Some(listed) = &entry.definition else { return Ok(ListedPeriods::default()) };
     let sibling =
         entry.failed_sibling().map(|period| Definition { period: Some(period.to_owned()), ..listed.clone() });

@@ -1,7 +1,7 @@
 //! The list of jobs. It lasts until a job is retired, whatever becomes of the history.
 //!
 //! A job joins it at its first run or skip, if it has a period or an overdue limit, or is a ShedLock job. A reader adds
-//! the jobs that only the configuration or older versions' records show, and those versions' runs.
+//! the jobs that only the configuration shows, and the runs that only the history has.
 
 mod blocked;
 mod hung;
@@ -79,60 +79,6 @@ impl Index {
         names.collect::<BTreeSet<_>>().into_iter()
     }
 
-    /// Goes on with a search for the jobs that the list lacks, in at most `limit` records. Names that do not start with
-    /// `prefix` may be left out.
-    pub async fn search(
-        &self,
-        client: &Leasehold,
-        config: &Config,
-        search: &mut Search,
-        prefix: &str,
-        limit: usize,
-    ) -> Result<()> {
-        search.advance(client, config, &self.indexed, prefix, limit).await
-    }
-
-    /// Like [`jobs`](Self::jobs), after a [search](Self::search). Once all the jobs that it has found are in the list, a
-    /// bookmark spares later readers the same records.
-    pub async fn jobs_after(
-        &self,
-        client: &Leasehold,
-        config: &Config,
-        search: &mut Search,
-        names: &BTreeSet<LockName>,
-    ) -> Result<Vec<JobStatus>> {
-        let read = self.read_and_repair(client, config, names).await?;
-        if search.needs_bookmark()
-            && read.is_stored
-            && let Err(error) = self.bookmark(client, config, search, names, &read.jobs).await
-        {
-            tracing::debug!(target: "leasehold::job", %error, "cannot store how far the history was searched");
-        }
-        Ok(read.jobs)
-    }
-
-    /// Lists the jobs that the search has found besides `names`, and stores its bookmark. `jobs` are those of `names`.
-    async fn bookmark(
-        &self,
-        client: &Leasehold,
-        config: &Config,
-        search: &mut Search,
-        names: &BTreeSet<LockName>,
-        jobs: &[JobStatus],
-    ) -> Result<()> {
-        let mut listed = self.indexed.clone();
-        listed.extend(jobs.iter().map(|job| job.name.clone()));
-        let others = &(search.found() - names) - &listed;
-        if !others.is_empty() {
-            let read = self.read_and_repair(client, config, &others).await?;
-            if !read.is_stored {
-                return Ok(());
-            }
-            listed.extend(read.jobs.into_iter().map(|job| job.name));
-        }
-        search.bookmark(client, config, &listed).await
-    }
-
     /// Reads those of `names` that are jobs, in order. They may also come from a [`Search`].
     ///
     /// What it finds out is written to the list, if the store allows that.
@@ -142,16 +88,6 @@ impl Index {
         config: &Config,
         names: &BTreeSet<LockName>,
     ) -> Result<Vec<JobStatus>> {
-        Ok(self.read_and_repair(client, config, names).await?.jobs)
-    }
-
-    async fn read_and_repair(
-        &self,
-        client: &Leasehold,
-        config: &Config,
-        names: &BTreeSet<LockName>,
-    ) -> Result<Repaired> {
-        let mut is_stored = true;
         let names: Vec<_> = names.iter().filter_map(|name| Names::new(client, name).ok()).collect();
         let (pauses, past_pauses) = read_pauses(client).await?;
         let mut foreign_pauses = ForeignPauses::default();
@@ -190,7 +126,6 @@ impl Index {
                 && let Err(error) = listing::write_all(client, writes).await
             {
                 tracing::debug!(target: "leasehold::job", %error, "cannot update the list of jobs");
-                is_stored = false;
             }
         }
         blocked::find(client, &mut jobs).await?;
@@ -200,15 +135,8 @@ impl Index {
                 job.note_release(earlier);
             }
         }
-        Ok(Repaired { jobs, is_stored })
+        Ok(jobs)
     }
-}
-
-/// Jobs that were read, and written back where the list lacked something.
-struct Repaired {
-    jobs: Vec<JobStatus>,
-    /// Whether the store has accepted those writes.
-    is_stored: bool,
 }
 
 /// Reads one job. Returns `None` if it is not a job, or is retired. It writes nothing.

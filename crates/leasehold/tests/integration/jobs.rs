@@ -120,7 +120,7 @@ impl World {
 
     async fn jobs(&self) -> Vec<JobStatus> {
         let mut search = job_list::Search::default();
-        self.index().await.search(&self.client, &self.config, &mut search, "", 1000).await.unwrap();
+        search.advance(&self.client, &self.config, "", 1000).await.unwrap();
         self.read(search.found().clone()).await
     }
 

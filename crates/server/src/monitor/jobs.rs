@@ -131,14 +131,14 @@ impl Monitor {
         let before_search = clock.now();
         let at = clock.wall_micros();
         let is_first = search.is_new();
-        if index.search(client, config, search, "", SEARCHED_RECORDS).await.is_err() {
+        if search.advance(client, config, "", SEARCHED_RECORDS).await.is_err() {
             // A store that is too slow for that many records must not hide the jobs that are in the list.
-            index.search(client, config, search, "", MAX_RECORDS).await?;
+            search.advance(client, config, "", MAX_RECORDS).await?;
         }
         // Nor should the long first search.
         let began = if is_first { clock.now() } else { before_search };
         let names = index.names().chain(search.found()).cloned().collect();
-        let jobs = index.jobs_after(client, config, search, &names).await?;
+        let jobs = index.jobs(client, config, &names).await?;
         let loss = detector.check(client, &earlier, &jobs).await?.map(Arc::new);
         if let Some(loss) = &loss {
             self.log.warn(&loss.to_string());

@@ -219,10 +219,6 @@ impl<B: Backend> Ledger for Adapter<B> {
         self.0.scanner.page(self.client(), scan).await.map_err(self.ledger_error(None))
     }
 
-    fn may_have_unlisted_jobs(&self) -> bool {
-        false
-    }
-
     fn sweeper(&self) -> Option<&dyn Sweeper> {
         Some(self)
     }

@@ -72,6 +72,21 @@ fn a_postgres_user_without_sequence_privileges_keeps_history() {
 }
 
 #[test]
+fn a_postgres_user_who_may_only_read_gets_the_list_of_jobs_and_a_refused_read_fails() {
+    let Some(fixture) = Fixture::start(Kind::Postgres) else { return };
+    assert_eq!(fixture.run(&["run", "report", "--once", "daily", "--", "true"]).code, Some(0));
+    let query = |sql: &str| postgres::query(fixture.server(), sql).unwrap();
+    query("CREATE ROLE reader LOGIN PASSWORD 'word'; GRANT SELECT ON ALL TABLES IN SCHEMA public TO reader");
+    let url = format!("postgres://reader:word@{}/locks", fixture.server().address());
+    let jobs = fixture.run(&["-s", &url, "jobs"]);
+    assert!(jobs.code == Some(0) && jobs.stdout.contains("report  ok"), "{jobs:?}");
+
+    query("REVOKE SELECT ON leasehold_mark FROM reader");
+    let jobs = fixture.run(&["-s", &url, "jobs"]);
+    assert_eq!((jobs.code, jobs.stdout.as_str()), (Some(77), ""), "{jobs:?}");
+}
+
+#[test]
 fn blocked_mariadb_grant_is_not_committed_after_a_disconnect() {
     let Some(fixture) = Fixture::start(Kind::Mysql) else { return };
     let query = |sql: &str| mysql::query(fixture.server(), sql).unwrap();

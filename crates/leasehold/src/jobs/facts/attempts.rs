@@ -3,8 +3,6 @@
 //! An attempt is two markers under `lh:attempts:..`: `TOKEN` from its start, and `TOKEN.end`. Each has the counts of all
 //! attempts before it, so only the newest matters, and the next attempt removes the others. A marker cannot be changed,
 //! so the first ending stands, and a holder that wakes late cannot affect another attempt.
-//!
-//! Version 0.1.3 takes the marker `TOKEN.limit` for a second start of that attempt, and ignores those of skipped firings.
 
 use std::time::Duration;
 
@@ -13,7 +11,7 @@ use futures_util::future::try_join_all;
 use leasehold_core::{Error, LockName, Marker, MarkerKind, MarkerOutcome, Removal, Result};
 use serde::{Deserialize, Serialize};
 
-use super::retry::{RetryBudget, unless_denied};
+use super::retry::RetryBudget;
 use super::target::Target;
 use crate::client::Leasehold;
 use crate::history::{SkipReason, digest};
@@ -200,8 +198,7 @@ impl SlotHistory {
         let mut history = Self::default();
         // A key may spell out the slot of a period.
         for key in std::iter::once(None).chain(slot.constant_key().map(Some)) {
-            // A user who may not read attempts has stored none.
-            for marker in unless_denied(Series::under(client, job, slot, key)?.markers().await)? {
+            for marker in Series::under(client, job, slot, key)?.markers().await? {
                 let attempt = serde_json::from_str::<AttemptText>(&marker.text).ok().map(|text| text.work);
                 let skip = || serde_json::from_str::<SkippedFiring>(&marker.text).ok().map(|skip| skip.work);
                 let is_attempt = attempt.is_some();

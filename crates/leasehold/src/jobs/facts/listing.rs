@@ -8,7 +8,6 @@ use leasehold_core::{Ledger, LockName, Marker, MarkerKind, RecordId, Result, Sna
 
 use super::definition::Definition;
 use super::entry::{self, Entry, Names};
-use super::retry::unless_denied;
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::history::{History, WINDOW};
@@ -28,8 +27,8 @@ pub(crate) struct Stored {
 
 /// Returns the names in the list.
 pub(crate) async fn read_index(client: &Leasehold) -> Result<BTreeSet<LockName>> {
-    let parts = entry::index_names(client)
-        .map(async |name| unless_denied(markers::list(client, MarkerKind::Job, &name?).await));
+    let parts =
+        entry::index_names(client).map(async |name| markers::list(client, MarkerKind::Job, &name?).await);
     let parts = try_join_all(parts).await?;
     Ok(parts.iter().flatten().filter_map(|marker| LockName::parse(&marker.text).ok()).collect())
 }
@@ -39,7 +38,7 @@ pub(crate) async fn read_jobs(client: &Leasehold, names: &[Names]) -> Result<Vec
 }
 
 pub(crate) async fn read_entries(client: &Leasehold, names: &[Names]) -> Result<Vec<Entry>> {
-    unless_denied(client.read_ledger(ReadEntries(names.into())).await)
+    client.read_ledger(ReadEntries(names.into())).await
 }
 
 pub(crate) async fn read_locks(client: &Leasehold, names: &[&LockName]) -> Result<Vec<Result<Snapshot>>> {
@@ -62,7 +61,7 @@ impl AsyncLedger<Vec<Stored>> for ReadJobs {
 
 async fn read_job(ledger: &dyn Ledger, name: &LockName) -> Result<Stored> {
     let entry_and_markers = async {
-        let entry = unless_denied(entry::Read(name.clone()).run(ledger).await)?;
+        let entry = entry::Read(name.clone()).run(ledger).await?;
         // A job with keys may have many thousands of markers, and its runs keep its entry up to date.
         let has_no_period = |job: &Definition| job.period.is_none() && !job.is_inferred;
         if entry.definition.as_ref().is_some_and(has_no_period) {

@@ -10,7 +10,6 @@ use leasehold_core::{Error, LockName, Marker, Result};
 
 use super::entry::{Entry, Names};
 use super::pauses::past::PastPauses;
-use super::retry::unless_denied;
 use super::{listing, pauses};
 use crate::client::Leasehold;
 use crate::config::Pattern;
@@ -127,7 +126,7 @@ impl ForeignPauses {
     async fn read(&mut self, client: &Leasehold, job: &ForeignJob) -> Result<Pauses> {
         if !self.0.contains_key(&job.namespace) {
             let client = job.client(client);
-            let current = unless_denied(pauses::read(&client).await)?;
+            let current = pauses::read(&client).await?;
             let past = PastPauses::read(&client).await?;
             self.0.insert(job.namespace.clone(), Pauses { current, past });
         }

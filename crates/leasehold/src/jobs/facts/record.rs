@@ -31,7 +31,7 @@ pub(crate) type PendingPast = Shared<BoxFuture<'static, Result<Past>>>;
 pub(crate) struct Past {
     /// The newest records. A refusal to read them does not keep the list from being updated.
     records: Result<Vec<(RecordId, Record)>>,
-    /// The markers of the entry. An older version's permissions may not allow reading them.
+    /// The markers of the entry. A refusal to read them does not keep the history from being written.
     pub(crate) entry: Result<Vec<Marker>>,
     read_at: BootTime,
 }
@@ -243,7 +243,7 @@ impl AsyncLedger<Recorded> for NewRecord {
             let history = history?;
             match entry {
                 Err(error) if may_pass(&error) => Err(error),
-                // A user with an older version's permissions. Readers of the list find the job in the history.
+                // The store has refused the entry. Readers of a listed job take the run from the history.
                 entry => Ok(Recorded { history, entry: entry.ok().flatten() }),
             }
         })

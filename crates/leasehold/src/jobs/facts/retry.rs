@@ -110,15 +110,7 @@ pub(crate) fn is_full(error: &Error) -> bool {
     matches!(error, Error::Store(error) if error.kind == StoreErrorKind::Full)
 }
 
-/// Returns whether an error may pass. Others may mean that the user has an older version's permissions.
+/// Returns whether an error may pass.
 pub(crate) fn may_pass(error: &Error) -> bool {
     error.is_retryable() || error.outcome_unknown()
-}
-
-/// Treats what a user with an older version's permissions may not read as empty.
-pub(crate) fn unless_denied<T: Default>(read: Result<T>) -> Result<T> {
-    match read {
-        Err(Error::Store(error)) if error.kind == StoreErrorKind::Denied => Ok(T::default()),
-        read => read,
-    }
 }

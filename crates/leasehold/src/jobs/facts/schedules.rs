@@ -2,7 +2,7 @@
 //!
 //! A new job or a changed schedule must not be caught up, so each scheduler leaves a marker for its schedule under
 //! `lh:schedules:..`. The marker's age says since when the schedule has been in force. A second marker, `KEY.end`, says
-//! when that ended. Versions up to 0.1.4 ignore it.
+//! when that ended.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,6 @@ use futures_util::FutureExt as _;
 use leasehold_core::{LockName, Marker, MarkerKind, Op, Result, Store};
 
 use super::requests;
-use super::retry::unless_denied;
 use crate::client::Leasehold;
 use crate::config::period::{Period, Zone, timestamp};
 use crate::history::{digest, micros};
@@ -184,18 +183,15 @@ fn fires_at(schedule: &str, at: u64) -> bool {
 
 /// Returns whether any scheduler has had the job lately.
 pub(crate) async fn has_any(client: &Leasehold, job: &LockName) -> Result<bool> {
-    unless_denied(Schedules::read(client, job).await.map(|stored| !stored.starts.is_empty()))
+    Ok(!Schedules::read(client, job).await?.starts.is_empty())
 }
 
 /// Ends every schedule of a job. A scheduler that still runs one starts it anew.
 pub(crate) async fn end_all(client: &Leasehold, job: &LockName) -> Result<()> {
-    let end = async {
-        if Schedules::read(client, job).await?.end(EndReason::Removed, |_| true).await? {
-            requests::announce_ends(client, vec![job.as_str()]).await?;
-        }
-        Ok(())
-    };
-    unless_denied(end.await)
+    if Schedules::read(client, job).await?.end(EndReason::Removed, |_| true).await? {
+        requests::announce_ends(client, vec![job.as_str()]).await?;
+    }
+    Ok(())
 }
 
 /// How far this host's clock is from the store's, at least.

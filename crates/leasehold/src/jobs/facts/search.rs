@@ -1,37 +1,31 @@
-//! Searches the history of many locks, and finds in it the jobs that the list lacks.
+//! Searches the history of many locks, and finds in it the names that only a rule's overdue limit makes jobs.
 
 use std::collections::BTreeSet;
 
 use futures_util::future::BoxFuture;
 use leasehold_core::{Error, Ledger, LockName, Record, RecordId, RecordKind, RecordPage, RecordScan, Result};
 
-use super::bookmark::{self, Position};
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::config::Config;
-use crate::history::RecordText;
 use crate::namespace::strip_namespace;
 
-/// How many history records are searched for jobs that are not in the list yet.
+/// How many history records are searched for names that an overdue rule matches.
 pub const SEARCHED_RECORDS: usize = 20_000;
 /// How many of the newest records the next search reads again. Where writers choose the ids, records arrive out of order.
 const OVERLAP: usize = 8;
-/// How many records must have been searched before a new bookmark is worth its writes.
-const MIN_BOOKMARKED: usize = 100;
 
-/// A reader's search for the jobs that the list lacks. It goes on from the reader's last search, or from a bookmark in
-/// the store.
+/// A reader's search for the names to which its rules with wildcards give an overdue limit. Their runs may not have those
+/// rules, and then do not join the list. Without such a rule, it makes no request.
 ///
-/// A reader that uses it again must [remember](crate::jobs::list::Index::remember) the jobs of its last read.
+/// It goes on from the last search, so a reader that uses it again must [remember](crate::jobs::list::Index::remember) the
+/// jobs of its last read.
 #[derive(Debug, Default)]
 pub struct Search {
     found: BTreeSet<LockName>,
-    newest: RecordId,
-    position: Option<Position>,
-    /// The number of records that were searched since the last bookmark.
-    unmarked: usize,
-    /// Whether a low limit has left out records that other readers would search.
-    has_gap: bool,
+    /// The next search begins after this record.
+    after: RecordId,
+    has_begun: bool,
 }
 
 impl Search {
@@ -41,86 +35,35 @@ impl Search {
         &self.found
     }
 
-    /// Returns whether it has not seen a record yet.
+    /// Returns whether it has not searched yet.
     #[must_use]
     pub fn is_new(&self) -> bool {
-        self.newest == RecordId(0)
+        !self.has_begun
     }
 
-    /// Searches at most `limit` records. `listed` has the names in the index. A failure changes nothing.
-    pub(crate) async fn advance(
+    /// Searches at most `limit` records for each rule. Names that do not start with `prefix` may be left out.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store does, which changes nothing. A store without a history has no names.
+    pub async fn advance(
         &mut self,
         client: &Leasehold,
         config: &Config,
-        listed: &BTreeSet<LockName>,
         prefix: &str,
         limit: usize,
     ) -> Result<()> {
-        let records = match client.with_ledger(MayHaveUnlisted).await {
-            Ok(true) => self.read_on(client, config, listed, limit).await,
-            Ok(false) => records_under_rules(client, config, prefix, self.newest, limit).await,
-            Err(error) => Err(error),
+        let records = match records_under_rules(client, config, prefix, self.after, limit).await {
+            Err(Error::Unsupported(_)) => Vec::new(),
+            records => records?,
         };
-        let records = unless_unsupported(records)?;
-        self.found = jobs_in(client, config, &records);
-        self.newest = records.last().map_or(self.newest, |(id, _)| *id);
+        self.found = names_with_limit(client, config, &records);
+        if let Some((id, _)) = records.iter().nth_back(OVERLAP) {
+            self.after = *id;
+        }
+        self.has_begun = true;
         Ok(())
     }
-
-    /// Reads the records that have not been searched, and moves the position to their end.
-    async fn read_on(
-        &mut self,
-        client: &Leasehold,
-        config: &Config,
-        listed: &BTreeSet<LockName>,
-        limit: usize,
-    ) -> Result<Records> {
-        let records = if let Some(records) = records_from(client, self.position.as_ref(), limit).await? {
-            self.unmarked += records.iter().filter(|(id, _)| *id > self.newest).count();
-            records
-        } else {
-            let bookmark = bookmark::read(client, config, listed).await?;
-            let records = match records_from(client, bookmark.as_ref(), limit).await? {
-                Some(records) => records,
-                None => newest_records(client, "", RecordId(0), limit).await?,
-            };
-            self.unmarked = records.len();
-            self.has_gap = false;
-            records
-        };
-        self.has_gap |= limit < SEARCHED_RECORDS && records.len() >= limit;
-        self.position = records.get(records.len().saturating_sub(OVERLAP)).map(Position::of);
-        Ok(records)
-    }
-
-    /// Returns whether a bookmark would save other readers enough work.
-    pub(crate) fn needs_bookmark(&self) -> bool {
-        self.unmarked >= MIN_BOOKMARKED && !self.has_gap
-    }
-
-    /// Stores a bookmark. Every job that it has found must be in `listed`, which has the names in the index.
-    pub(crate) async fn bookmark(
-        &mut self,
-        client: &Leasehold,
-        config: &Config,
-        listed: &BTreeSet<LockName>,
-    ) -> Result<()> {
-        // Also after a failure, so that a reader that may not write does not try at every read.
-        self.unmarked = 0;
-        let Some(position) = self.position.clone() else { return Ok(()) };
-        bookmark::write(client, config, listed, position).await
-    }
-}
-
-type Records = Vec<(RecordId, Record)>;
-
-/// Returns the records from a position on. Returns `None` if its record is gone, as after pruning or a loss of data.
-async fn records_from(client: &Leasehold, from: Option<&Position>, limit: usize) -> Result<Option<Records>> {
-    let Some(from) = from else { return Ok(None) };
-    let records = newest_records(client, "", from.before(), limit).await?;
-    // A search from the beginning would end at the same limit.
-    let is_whole = records.len() >= limit || records.iter().any(|record| Position::of(record) == *from);
-    Ok(is_whole.then_some(records))
 }
 
 /// Returns the newest `limit` records after `after`, oldest first, of the locks whose short names start with `prefix`.
@@ -141,43 +84,51 @@ pub async fn newest_records(
     }
 }
 
-fn unless_unsupported(records: Result<Records>) -> Result<Records> {
-    match records {
-        Err(Error::Unsupported(_)) => Ok(Vec::new()),
-        records => records,
-    }
+/// Returns the short names that have a run or a skip among these records, and an overdue limit in the configuration.
+fn names_with_limit(
+    client: &Leasehold,
+    config: &Config,
+    records: &[(RecordId, Record)],
+) -> BTreeSet<LockName> {
+    let names: BTreeSet<_> = records
+        .iter()
+        .filter(|(_, record)| record.kind != RecordKind::Event)
+        .filter_map(|(_, record)| strip_namespace(record.name.as_str(), client.namespace()))
+        .collect();
+    let with_limit = names.into_iter().filter(|name| config.lock(name).overdue.is_some());
+    with_limit.filter_map(|name| LockName::parse(name).ok()).collect()
 }
 
-/// Returns the short names that these records show to be jobs, as far as a record can.
-fn jobs_in(client: &Leasehold, config: &Config, records: &[(RecordId, Record)]) -> BTreeSet<LockName> {
-    let names = records.iter().filter_map(|(_, record)| {
-        let name = strip_namespace(record.name.as_str(), client.namespace())?;
-        let is_job = RecordText::of(record).shows_a_job()
-            || (record.kind != RecordKind::Event && config.lock(name).overdue.is_some());
-        LockName::parse(name).ok().filter(|_| is_job)
+/// Returns the prefixes of the rules with an overdue limit, narrowed to `prefix`. None of them starts with another.
+fn rule_prefixes<'a>(config: &'a Config, prefix: &'a str) -> Vec<&'a str> {
+    let narrowed = config.overdue_prefixes().filter_map(|rule| {
+        if rule.starts_with(prefix) { Some(rule) } else { prefix.starts_with(rule).then_some(prefix) }
     });
-    names.collect()
+    // In this order, a prefix comes just before those that it covers.
+    let mut prefixes = Vec::from_iter(narrowed.collect::<BTreeSet<_>>());
+    prefixes.dedup_by(|later, earlier| later.starts_with(*earlier));
+    prefixes
 }
 
-/// Where every version has kept the list, it lacks only the names to which this reader's rules give a limit.
+/// Returns the newest records of the names that a rule with an overdue limit may match, oldest first.
 async fn records_under_rules(
     client: &Leasehold,
     config: &Config,
     prefix: &str,
     after: RecordId,
     limit: usize,
-) -> Result<Records> {
-    let narrowed = config.overdue_prefixes().filter_map(|rule| {
-        if rule.starts_with(prefix) { Some(rule) } else { prefix.starts_with(rule).then_some(prefix) }
-    });
+) -> Result<Vec<(RecordId, Record)>> {
+    let rules = rule_prefixes(config, prefix);
     let mut records = Vec::new();
-    let mut searched: Option<&str> = None;
-    // In this order, a prefix comes just before those that it covers.
-    for prefix in narrowed.collect::<BTreeSet<_>>() {
-        if searched.is_none_or(|searched| !prefix.starts_with(searched)) {
-            records.extend(newest_records(client, prefix, after, limit).await?);
-            searched = Some(prefix);
+    for rule in &rules {
+        let found = newest_records(client, rule, after, limit).await?;
+        let wanted = namespace_prefix(client) + rule;
+        let ignores_prefix = found.iter().any(|(_, record)| !record.name.as_str().starts_with(&wanted));
+        if ignores_prefix && rules.len() > 1 {
+            // This store would return the same records for each rule.
+            return newest_records(client, prefix, after, limit).await;
         }
+        records.extend(found);
     }
     records.sort_by_key(|(id, _)| *id);
     Ok(records)
@@ -193,13 +144,5 @@ struct ReadPage(RecordScan);
 impl AsyncLedger<RecordPage> for ReadPage {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<RecordPage>> {
         Box::pin(async move { ledger.scan_records(&self.0).await })
-    }
-}
-
-struct MayHaveUnlisted;
-
-impl AsyncLedger<bool> for MayHaveUnlisted {
-    fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<bool>> {
-        Box::pin(async move { Ok(ledger.may_have_unlisted_jobs()) })
     }
 }

@@ -10,7 +10,7 @@ use leasehold_core::{Holder, Ledger, LockName, Marker, MarkerKind, Result};
 use serde::{Deserialize, Serialize};
 
 use super::attempts::Count;
-use super::retry::{is_full, may_pass};
+use super::retry::is_full;
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::markers::{self, Put, Work};
@@ -48,13 +48,9 @@ impl RunningWork {
         markers.iter().filter_map(parse).collect()
     }
 
-    /// Reads what runs have said under the lock with this full name. A user with an older version's permissions may be
-    /// refused that.
+    /// Reads what runs have said under the lock with this full name.
     pub(crate) async fn read(client: &Leasehold, lock: &LockName) -> Result<Vec<Self>> {
-        match markers::list(client, MarkerKind::Job, lock).await {
-            Err(error) if may_pass(&error) => Err(error),
-            read => Ok(Self::all(&read.unwrap_or_default())),
-        }
+        Ok(Self::all(&markers::list(client, MarkerKind::Job, lock).await?))
     }
 
     /// Returns what a holder has said. After local handoffs, the store may show the token of an earlier tenure.

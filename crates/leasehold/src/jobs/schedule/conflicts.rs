@@ -10,7 +10,6 @@ use crate::client::Leasehold;
 use crate::jobs::decide::conflicts::{self, NameConflict};
 use crate::jobs::decide::scheduler::waits::{HEARTBEAT_INTERVAL, HEARTBEAT_LIFETIME, REGISTER_EVERY};
 use crate::jobs::facts::commands::{self, CommandSet, Hashes, InUse};
-use crate::jobs::facts::retry::unless_denied;
 use crate::markers::new_key;
 
 /// Returns the names that running crontabs give different commands, in order. It writes nothing, and makes one request
@@ -18,9 +17,9 @@ use crate::markers::new_key;
 ///
 /// # Errors
 ///
-/// Fails if the store does. A store that refuses the request, or has no markers, has no conflicts.
+/// Fails if the store does. A store without markers has no conflicts.
 pub async fn name_conflicts(client: &Leasehold) -> Result<Vec<NameConflict>> {
-    let in_use = match unless_denied(commands::read_in_use(client).await) {
+    let in_use = match commands::read_in_use(client).await {
         Err(Error::Unsupported(_)) => return Ok(Vec::new()),
         read => read?,
     };

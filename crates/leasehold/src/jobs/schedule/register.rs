@@ -47,7 +47,7 @@ pub(super) async fn register(
     }
     match add_to_list(client, job, &settings, reporter, reason).await {
         Err(error) if may_pass(&error) => return Err(error),
-        // A user with an older version's permissions. Readers of the list find the job in the history.
+        // A refusal, as of a full store, must not stop the schedule. The job's next run lists it.
         Ok(()) | Err(_) => {}
     }
     if client.client.schedulers.claim_clock_check(client.clock().now(), REGISTER_EVERY) {

@@ -107,10 +107,6 @@ impl Ledger for Quorum {
         Ok(RecordPage { records: self.records(None, scan.after, scan.limit).await?, next: None })
     }
 
-    fn may_have_unlisted_jobs(&self) -> bool {
-        true
-    }
-
     async fn eviction_policy(&self) -> Option<String> {
         let responses =
             self.on_ledgers(None, (), |ledger, ()| Box::pin(async { Ok(ledger.eviction_policy().await) }));

@@ -152,7 +152,7 @@ async fn a_retired_job_stays_out_until_it_runs_again() {
     });
     assert!(matches!(Box::pin(again).await.unwrap(), leasehold::JobOutcome::Ran(_)));
     assert!(world.jobs().await.is_empty(), "the end of a run does not undo a retirement");
-    world.old_run("a", "ok", Some(HOUR)).await;
+    succeed(&world.client.job("a").overdue(HOUR)).await;
     assert_eq!(world.state_after(MINUTE).await, JobState::Ok);
 }
 
@@ -173,6 +173,7 @@ async fn a_run_keeps_the_limit_unless_it_changes_the_period() {
 async fn the_runs_of_older_versions_count_and_are_kept() {
     let world = World::new();
     world.old_run("a", "ok", Some(2 * HOUR)).await;
+    assert_eq!(world.read([name("a")].into()).await.len(), 1);
     assert_eq!(world.state_after(HOUR).await, JobState::Ok);
     world.old_run("a", "failed", Some(2 * HOUR)).await;
     assert_eq!(world.state_after(MINUTE).await, JobState::Failed);
@@ -200,6 +201,7 @@ async fn the_runs_of_older_versions_count_and_are_kept() {
 async fn the_start_marker_of_a_running_job_is_no_success() {
     let world = World::new();
     world.old_run("a", "ok", Some(HOUR)).await;
+    assert_eq!(world.read([name("a")].into()).await.len(), 1);
     world.clock.advance(DAY);
     let lease = world.client.lock("a").ttl(HOUR).acquire().await.unwrap();
     let text = format!(r#"{{"v":1,"period":"daily","tz":"UTC","token":{},"kind":"slot"}}"#, lease.token());

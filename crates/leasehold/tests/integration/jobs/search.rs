@@ -1,37 +1,32 @@
-//! The search of the history for older versions' jobs goes on where an earlier reader has stopped.
+//! What a reader of the list finds in the history, and what it needs to be allowed.
 
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use leasehold::backend::{Ledger, MarkerOutcome, Store, async_trait, wrapper};
-use leasehold::jobs::list::{self, Index, JobStatus, SEARCHED_RECORDS, Search};
-use leasehold::{Leasehold, LockName, Marker, MarkerKind, MemoryStore, Record, RecordId, Result};
+use leasehold::jobs::list::{Index, JobStatus, SEARCHED_RECORDS, Search};
+use leasehold::{Error, Leasehold, LockName, Marker, MarkerKind, MemoryStore, Record, RecordId, Result};
 use leasehold_core::{Op, StoreError, StoreErrorKind};
 
-use super::{HOUR, MINUTE, World, name};
+use super::{HOUR, MINUTE, World, name, succeed};
 
-const BOOKMARKS: &str = "lh:jobs:searched";
+const RULE: &str = "[[lock]]\nmatch = 'report:*'\noverdue = '2h'\n";
 
-/// Counts the markers and records that a client reads.
+/// Counts the records that a client reads in scans of all locks, and refuses what it may not do.
 #[derive(Debug)]
 struct Counted {
     store: Arc<MemoryStore>,
-    rows: AtomicUsize,
+    scanned: AtomicUsize,
     is_read_only: AtomicBool,
+    hides_list: AtomicBool,
 }
 
-impl Counted {
-    fn count<T>(&self, rows: Result<Vec<T>>) -> Result<Vec<T>> {
-        rows.inspect(|rows| _ = self.rows.fetch_add(rows.len(), Ordering::SeqCst))
+fn refuse_if(is_refused: &AtomicBool) -> Result<()> {
+    if is_refused.load(Ordering::SeqCst) {
+        return Err(StoreError::new(StoreErrorKind::Denied, Op::Ledger, "memory:").into());
     }
-
-    fn check_write(&self) -> Result<()> {
-        if self.is_read_only.load(Ordering::SeqCst) {
-            return Err(StoreError::new(StoreErrorKind::Denied, Op::Ledger, "memory:").into());
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 impl fmt::Display for Counted {
@@ -53,16 +48,19 @@ impl wrapper::Wrapper for Counted {
 #[async_trait]
 impl Ledger for Counted {
     async fn mark(&self, marker: &Marker) -> Result<MarkerOutcome> {
-        self.check_write()?;
+        refuse_if(&self.is_read_only)?;
         self.store.mark(marker).await
     }
 
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        self.count(self.store.marks(kind, name).await)
+        if kind == MarkerKind::Job {
+            refuse_if(&self.hides_list)?;
+        }
+        self.store.marks(kind, name).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
-        self.check_write()?;
+        refuse_if(&self.is_read_only)?;
         self.store.unmark(kind, name, key).await
     }
 
@@ -76,7 +74,11 @@ impl Ledger for Counted {
         after: RecordId,
         limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
-        self.count(self.store.records(name, after, limit).await)
+        let records = self.store.records(name, after, limit).await?;
+        if name.is_none() {
+            self.scanned.fetch_add(records.len(), Ordering::SeqCst);
+        }
+        Ok(records)
     }
 }
 
@@ -87,23 +89,18 @@ struct Reader<'a> {
     client: Leasehold,
     search: Search,
     jobs: Vec<JobStatus>,
-    prefix: &'static str,
-    limit: usize,
 }
 
 impl<'a> Reader<'a> {
     fn new(world: &'a World) -> Self {
-        Self::within(world, world, "")
-    }
-
-    /// Reads the store of `owner` with the configuration of `world`.
-    fn within(world: &'a World, owner: &World, namespace: &str) -> Self {
-        let store =
-            Arc::new(Counted { store: owner.store.clone(), rows: 0.into(), is_read_only: false.into() });
-        let client =
-            Leasehold::builder().clock(owner.clock.clone()).namespace(namespace).store(store.clone());
-        let search = Search::default();
-        Self { world, store, client, search, jobs: Vec::new(), prefix: "", limit: SEARCHED_RECORDS }
+        let store = Arc::new(Counted {
+            store: world.store.clone(),
+            scanned: 0.into(),
+            is_read_only: false.into(),
+            hides_list: false.into(),
+        });
+        let client = Leasehold::builder().clock(world.clock.clone()).store(store.clone());
+        Self { world, store, client, search: Search::default(), jobs: Vec::new() }
     }
 
     fn read_only(self) -> Self {
@@ -112,183 +109,112 @@ impl<'a> Reader<'a> {
     }
 
     async fn names(&mut self) -> Vec<String> {
-        let Self { world, client, search, jobs, prefix, limit, store: _ } = self;
+        let Self { world, client, search, jobs, store: _ } = self;
         let config = &world.config;
         let index = Index::read(client, config, None).await.unwrap().remember(jobs);
-        index.search(client, config, search, prefix, *limit).await.unwrap();
-        let names = index.names().chain(search.found()).filter(|name| name.as_str().starts_with(*prefix));
-        let names = names.cloned().collect();
-        *jobs = index.jobs_after(client, config, search, &names).await.unwrap();
+        search.advance(client, config, "", SEARCHED_RECORDS).await.unwrap();
+        let names = index.names().chain(search.found()).cloned().collect();
+        *jobs = index.jobs(client, config, &names).await.unwrap();
         jobs.iter().map(|job| job.name.to_string()).collect()
     }
 
-    async fn rows(&mut self) -> usize {
-        self.names().await;
-        self.store.rows.swap(0, Ordering::SeqCst)
+    /// Returns how many records it has scanned since the last call.
+    fn scanned(&self) -> usize {
+        self.store.scanned.swap(0, Ordering::SeqCst)
     }
 }
 
 impl World {
-    async fn old_job(&self, of: &str) {
-        self.old_run(of, "ok", Some(HOUR)).await;
-    }
-
-    /// Writes enough records of an ordinary lock for a bookmark.
-    async fn other_runs(&self, of: &str) {
+    /// Writes 200 records of an ordinary lock.
+    async fn other_runs(&self) {
         for _ in 0..200 {
-            self.old_run(of, "ok", None).await;
+            self.old_run("plain", "ok", None).await;
         }
     }
-
-    async fn bookmarks(&self) -> Vec<Marker> {
-        self.store.marks(MarkerKind::Job, &name(BOOKMARKS)).await.unwrap()
-    }
-
-    /// Returns a store whose only job, `a`, is in the list and before a bookmark.
-    async fn bookmarked() -> Self {
-        let world = Self::new();
-        world.old_job("a").await;
-        world.other_runs("plain").await;
-        assert_eq!(Reader::new(&world).names().await, ["a"]);
-        assert_eq!(world.bookmarks().await.len(), 1);
-        world
-    }
 }
 
 #[tokio::test]
-async fn ten_times_the_history_takes_the_same_rows() {
+async fn without_an_overdue_rule_no_history_is_searched() {
     let world = World::new();
-    let mut rows = Vec::new();
-    for runs in [40, 360] {
-        for run in 0..3 * runs {
-            world.old_job(&format!("job:{}", run % 3)).await;
-        }
-        assert_eq!(Reader::new(&world).names().await.len(), 3);
-        rows.push(Reader::new(&world).read_only().rows().await);
-    }
-    // For each job 32 records, two facts and its place in the index. The search reads the bookmark and 8 records.
-    assert_eq!(rows, [3 * 35 + 9; 2]);
-    assert_eq!(world.bookmarks().await.len(), 1);
+    succeed(&world.client.job("a").period("daily")).await;
+    world.other_runs().await;
+    let mut reader = Reader::new(&world);
+    assert_eq!(reader.names().await, ["a"]);
+    assert_eq!(reader.scanned(), 0);
 }
 
 #[tokio::test]
-async fn a_job_that_an_older_version_runs_later_is_found() {
-    let world = World::bookmarked().await;
-    world.old_job("b").await;
-    world.other_runs("plain").await;
-    assert_eq!(Reader::new(&world).names().await, ["a", "b"]);
-    assert_eq!(Reader::new(&world).names().await, ["a", "b"]);
-}
-
-#[tokio::test]
-async fn a_few_new_records_cause_no_write() {
-    let world = World::bookmarked().await;
-    let before = world.bookmarks().await;
-    world.old_run("plain", "ok", None).await;
-    Reader::new(&world).names().await;
-    assert_eq!(world.bookmarks().await, before);
-}
-
-#[tokio::test]
-async fn a_reader_that_may_not_write_finds_the_jobs_every_time() {
-    let world = World::bookmarked().await;
-    world.old_job("b").await;
-    world.other_runs("plain").await;
-    assert_eq!(Reader::new(&world).read_only().names().await, ["a", "b"]);
-    let mut service = Reader::new(&world).read_only();
-    assert_eq!(service.names().await, ["a", "b"]);
-    service.store.rows.store(0, Ordering::SeqCst);
-    // A record for each job, three markers for the listed one, and the search.
-    assert_eq!(service.rows().await, 2 + 3 + 8);
-    assert_eq!(service.jobs.len(), 2);
-}
-
-#[tokio::test]
-async fn a_reader_that_repeats_moves_the_bookmark_for_the_others() {
-    let world = World::bookmarked().await;
-    let before = Reader::new(&world).rows().await;
-    let mut service = Reader::new(&world);
-    for _ in 0..1000 {
-        world.old_run("plain", "ok", None).await;
-        service.names().await;
-    }
-    assert!(Reader::new(&world).rows().await <= before + 100);
-}
-
-#[tokio::test]
-async fn a_reader_of_some_names_hides_no_others() {
+async fn a_job_that_only_the_history_has_is_listed_at_its_next_run() {
     let world = World::new();
-    world.old_job("a").await;
-    world.old_job("b").await;
-    world.other_runs("plain").await;
-    assert_eq!(Reader { prefix: "b", ..Reader::new(&world) }.names().await, ["b"]);
-    assert_eq!(world.bookmarks().await.len(), 1);
-    assert_eq!(Reader::new(&world).names().await, ["a", "b"]);
-}
-
-#[tokio::test]
-async fn a_search_that_was_cut_short_leaves_no_bookmark() {
-    let world = World::new();
-    world.old_job("a").await;
-    world.other_runs("plain").await;
-    let mut service = Reader { limit: 150, ..Reader::new(&world) };
-    assert!(service.names().await.is_empty());
-    service.limit = SEARCHED_RECORDS;
-    world.other_runs("plain").await;
-    service.names().await;
+    world.old_run("a", "ok", Some(HOUR)).await;
+    assert!(Reader::new(&world).names().await.is_empty());
+    world.clock.advance(MINUTE);
+    assert_eq!(succeed(&world.client.job("a").overdue(HOUR)).await, "ran");
     assert_eq!(Reader::new(&world).names().await, ["a"]);
+    assert_eq!(world.outcomes("a").await, ["ok", "ok"]);
 }
 
 #[tokio::test]
-async fn other_rules_and_other_namespaces_have_their_own_bookmarks() {
+async fn a_job_that_the_index_has_lost_returns_when_a_reader_names_it() {
     let world = World::new();
-    world.old_job("shop:a").await;
-    world.old_run("report:1", "ok", None).await;
-    world.other_runs("plain").await;
-    assert!(Reader::within(&world, &world, "mail").names().await.is_empty());
-    assert_eq!(Reader::within(&world, &world, "shop").names().await, ["a"]);
-    assert_eq!(Reader::new(&world).names().await, ["shop:a"]);
-    let with_rule = World::configured("[[lock]]\nmatch = 'report:*'\noverdue = '2h'");
-    assert_eq!(Reader::within(&with_rule, &world, "").names().await, ["report:1", "shop:a"]);
-    assert_eq!(world.bookmarks().await.len(), 2);
-}
-
-#[tokio::test]
-async fn a_bookmark_is_ignored_if_its_record_is_gone_or_has_changed() {
-    let [bookmark] = World::bookmarked().await.bookmarks().await.try_into().unwrap();
-    for has_reused_the_id in [false, true] {
-        let world = World::new();
-        world.old_job("a").await;
-        assert_eq!(Reader::new(&world).names().await, ["a"]);
-        world.store.mark(&bookmark).await.unwrap();
-        world.old_job("b").await;
-        if has_reused_the_id {
-            world.other_runs("other").await;
-        }
-        assert_eq!(Reader::new(&world).names().await, ["a", "b"]);
-    }
-}
-
-#[tokio::test]
-async fn a_job_that_the_index_has_lost_is_found_again() {
-    let world = World::bookmarked().await;
+    succeed(&world.client.job("a").period("daily")).await;
     for part in 0..16 {
         let index = name(&format!("lh:jobs:{part:x}"));
         for marker in world.store.marks(MarkerKind::Job, &index).await.unwrap() {
             world.store.unmark(MarkerKind::Job, &index, &marker.key).await.unwrap();
         }
     }
+    assert_eq!(world.read([name("a")].into()).await.len(), 1);
     assert_eq!(Reader::new(&world).names().await, ["a"]);
 }
 
 #[tokio::test]
-async fn a_retired_job_stays_out_until_an_older_version_runs_it() {
-    let world = World::bookmarked().await;
-    world.clock.advance(MINUTE);
-    assert!(list::retire(&world.client, &world.config, &name("a")).await.unwrap());
-    assert!(Reader::new(&world).names().await.is_empty());
-    assert_eq!(Reader::new(&world).rows().await, 9);
-    world.clock.advance(MINUTE);
-    world.old_job("a").await;
-    assert_eq!(Reader::new(&world).names().await, ["a"]);
+async fn the_names_that_overdue_rules_match_are_found_and_listed() {
+    let rules = ["report", "sync", "mail", "mail:daily"].map(|prefix| RULE.replace("report", prefix));
+    let world = World::configured(&rules.concat());
+    for name in ["report:1", "sync:1", "mail:daily:1", "other:1"] {
+        world.old_run(name, "ok", None).await;
+    }
+    let mut reader = Reader::new(&world);
+    assert_eq!(reader.names().await, ["mail:daily:1", "report:1", "sync:1"]);
+    assert_eq!(reader.scanned(), 2 * 4, "a store that ignores prefixes is not read once for each rule");
+    assert_eq!(world.listed().await.len(), 3);
+}
+
+#[tokio::test]
+async fn a_reader_that_repeats_goes_on_where_it_has_stopped() {
+    let world = World::configured(RULE);
+    world.old_run("report:1", "ok", None).await;
+    world.other_runs().await;
+    let mut service = Reader::new(&world).read_only();
+    assert_eq!(service.names().await, ["report:1"]);
+    assert_eq!(service.scanned(), 201);
+    world.old_run("report:2", "ok", None).await;
+    assert_eq!(service.names().await, ["report:1", "report:2"]);
+    assert_eq!(service.scanned(), 8 + 1, "the overlap and the new record");
+}
+
+#[tokio::test]
+async fn a_user_who_may_only_read_gets_the_list() {
+    let world = World::configured(RULE);
+    succeed(&world.client.job("a").period("daily")).await;
+    world.old_run("report:1", "ok", None).await;
+    for _ in 0..2 {
+        assert_eq!(Reader::new(&world).read_only().names().await, ["a", "report:1"]);
+    }
+    assert_eq!(world.listed().await.len(), 1, "it has written nothing");
+}
+
+#[tokio::test]
+async fn a_refused_read_of_the_list_is_an_error() {
+    let world = World::new();
+    succeed(&world.client.job("a").period("daily")).await;
+    let Reader { store, client, .. } = Reader::new(&world);
+    let index = Index::read(&client, &world.config, None).await.unwrap();
+    store.hides_list.store(true, Ordering::SeqCst);
+    let of_index = Index::read(&client, &world.config, None).await.unwrap_err();
+    let of_entry = index.jobs(&client, &world.config, &[name("a")].into()).await.unwrap_err();
+    for error in [of_index, of_entry] {
+        assert!(matches!(&error, Error::Store(error) if error.kind == StoreErrorKind::Denied), "{error:?}");
+    }
 }

@@ -21,7 +21,7 @@ pub(crate) fn index_names(client: &Leasehold) -> impl Iterator<Item = Result<Loc
 }
 
 /// Returns the part of the index that has a job.
-pub(crate) fn index_part(job: &LockName) -> String {
+fn index_part(job: &LockName) -> String {
     digest(job.as_str()).split_off(15)
 }
 
