@@ -1,6 +1,6 @@
 //! Shows that a holder's command has ended, and that only the processes which it left behind keep the lock.
 //!
-//! The run says so in a marker beside those of its [deadlines](crate::deadlines). Older versions ignore it.
+//! The run says so in a marker beside those of its [deadlines](crate::deadlines).
 
 use std::time::Duration;
 

@@ -167,9 +167,7 @@ fn refused(client: &Leasehold, name: &LockName, refusal: &NotTriggered, global: 
         NotTriggered::MayHaveRun(_) | NotTriggered::Started(_) => {
             (exit::USAGE, "add --again to run it anyway".to_owned())
         }
-        NotTriggered::NotTaken => {
-            (exit::TEMPFAIL, "start a scheduler that has this job; older versions ignore requests".to_owned())
-        }
+        NotTriggered::NotTaken => (exit::TEMPFAIL, "start a scheduler that has this job".to_owned()),
     };
     Failure::new(refusal.code(), code, sanitize(&format!("{name} {refusal}")))
         .row("store", namespace::place(client.store(), client.namespace()))

@@ -162,7 +162,7 @@ impl Config {
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let rules =
             self.files.iter().flat_map(|file| file.contents.rules.iter().map(move |rule| (file, rule)));
-        // Trimming the pattern could move a lock to another store than the one in which older versions look.
+        // Trimming the pattern could move a lock to another store than the one in which other clients look.
         rules.filter(|(_, rule)| rule.pattern.as_str().trim() != rule.pattern.as_str()).map(|(file, rule)| {
             let path = file.path.display();
             let pattern = rule.pattern.as_str();

@@ -106,7 +106,6 @@ impl Holder {
                 tracing::info!(target: "leasehold::db", %name, "the result was found in the database");
             }
         } else {
-            // A released version's `forget` removes only the marker.
             tracing::warn!(
                 target: "leasehold::db",
                 %name,

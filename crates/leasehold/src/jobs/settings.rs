@@ -91,7 +91,7 @@ pub struct OnceSettings {
     pub keep: Option<Duration>,
     /// How early a run may start and still count for the next slot.
     pub tolerance: Duration,
-    /// The zone in which older versions ran the same request.
+    /// The zone in which stored markers of the same request may have their keys.
     pub(crate) old_zone: Option<Zone>,
 }
 

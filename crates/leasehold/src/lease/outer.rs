@@ -30,7 +30,7 @@ pub(crate) struct OuterLease {
     pub(crate) token: Token,
     /// The key of the slot whose marker the run writes, if it has one.
     pub(crate) slot: Option<String>,
-    /// Its entry in `LEASE_WORK`. Older versions set none.
+    /// Its entry in `LEASE_WORK`, if it has a slot.
     pub(crate) work: Option<Value>,
     /// Whether this process has inherited its token. A pid alone may be that of another container.
     is_verified: bool,

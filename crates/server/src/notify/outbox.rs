@@ -66,7 +66,7 @@ impl Outbox {
             if unsent.version == outbox.version(&job) + 1 {
                 outbox.push(job, unsent);
             } else {
-                // The change has been sent, or an older server has reported something else in its place.
+                // The change has been sent, or another server has reported something else in its place.
                 outbox.delete_marker(&job, unsent.version).await;
             }
         }

@@ -69,9 +69,7 @@ fn refused(name: &LockName, refusal: &NotTriggered) -> Problem {
         NotTriggered::MayHaveRun(_) | NotTriggered::Started(_) => {
             (StatusCode::CONFLICT, "ask to run it again, even if it has succeeded")
         }
-        NotTriggered::NotTaken => {
-            (StatusCode::CONFLICT, "start a scheduler that has this job; older versions ignore requests")
-        }
+        NotTriggered::NotTaken => (StatusCode::CONFLICT, "start a scheduler that has this job"),
     };
     Problem::new(status, refusal.code(), format!("the job {name} {refusal}")).hint(hint)
 }

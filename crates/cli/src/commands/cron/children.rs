@@ -147,12 +147,10 @@ impl Children {
 
     /// Returns whether the next run gets a socket for its note. Without one, it logs the note itself.
     ///
-    /// An older version would pass the socket on to its command. And a large `--max-running` must not use up the descriptors,
-    /// so the sockets get a quarter of them.
+    /// A large `--max-running` must not use up the descriptors, so the sockets get a quarter of them.
     fn may_take_note(&self) -> bool {
         let sockets = self.running.borrow().values().filter(|run| run.note.is_some()).count();
-        let has_room = getrlimit(Resource::Nofile).current.is_none_or(|limit| (sockets as u64) < limit / 4);
-        has_room && self.has_own_program()
+        getrlimit(Resource::Nofile).current.is_none_or(|limit| (sockets as u64) < limit / 4)
     }
 
     /// Collects the processes that have exited, and as process 1 also the orphans of others. Also frees the turns of those

@@ -141,7 +141,7 @@ impl Comparison<'_> {
         }
     }
 
-    /// Returns whether the job has failed, but too few times in a row. An older client does not count them.
+    /// Returns whether the job has failed, but too few times in a row. A stored failure may have no count.
     fn is_held_back(&self) -> bool {
         let is_too_few = |count| self.threshold > 1 && count < self.threshold;
         self.job.has_failed() && self.job.failures_in_a_row().is_some_and(is_too_few)

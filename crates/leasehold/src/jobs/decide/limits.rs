@@ -16,8 +16,7 @@ const MAX_STOP_DELAY: Duration = Duration::from_secs(300);
 /// From this stop on, the job counts as failed, although it is still resumed.
 const ALERTING_STOP: u32 = 10;
 
-/// Returns how many attempts were stopped, including the one with this count. Older versions write attempts too, so no
-/// field can have that number.
+/// Returns how many attempts were stopped, including the one with this count. No stored field has that number.
 pub(crate) fn stops(count: Count) -> u32 {
     count.number.saturating_sub(count.failures).saturating_sub(count.losses)
 }

@@ -54,7 +54,7 @@ pub(crate) struct Load {
 pub(crate) struct Heartbeat {
     pub(crate) key: String,
     pub(crate) version: String,
-    /// The id that the scheduler's joins have. `None` for versions up to 0.1.5, which store neither joins nor stops.
+    /// The id that the scheduler's joins have. A heartbeat that was stored by 0.1.5 or earlier has none.
     pub(crate) scheduler: Option<String>,
     /// Whether a line that a reload has removed may still start its last firing, and so list a retired job again.
     pub(crate) has_leaving_lines: bool,

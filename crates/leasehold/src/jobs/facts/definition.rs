@@ -29,7 +29,7 @@ pub(crate) struct Definition {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) line_limit: Option<LineLimit>,
     pub(crate) ignores_pauses: bool,
-    /// Whether a reader of the list inferred it, from the configuration or from older versions' records.
+    /// Whether a reader of the list inferred it, from the configuration or from the history.
     pub(crate) is_inferred: bool,
     /// Whether a scheduler has this period.
     pub(crate) is_scheduled: bool,

@@ -78,7 +78,7 @@ impl fmt::Display for Missing {
 /// The hashes that identify the content of a call's request.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Request {
-    /// The only one that released versions compare.
+    /// The only one that a stored result is sure to have.
     pub(crate) fingerprint: Option<Fingerprint>,
     pub(crate) canonical: Option<Fingerprint>,
 }

@@ -8,8 +8,8 @@ use leasehold_core::poison::IgnorePoison as _;
 
 use crate::markers;
 
-/// The lifetime of a row that is remembered for ever. Version 0.1.4 restores a marker for as long as its row lasts, so this
-/// stays below a marker's limit of 50 years.
+/// The lifetime of a row that is remembered for ever. It stays below a marker's limit of 50 years, so that the record
+/// of a `forget` outlasts the row.
 pub(super) const FOREVER: Duration = Duration::from_secs(49 * 365 * 24 * 3600);
 
 /// How one try of such a call asks the lock store, and which row a marker has named.

@@ -34,7 +34,7 @@ pub(crate) struct Assignment {
     pub(crate) line: Option<Box<StatedLine>>,
     /// When it next starts the job if this slot has no attempt left.
     pub(crate) next_start: Option<String>,
-    /// The same in wall-clock microseconds. An older scheduler does not say.
+    /// The same in wall-clock microseconds.
     pub(crate) next_start_at: Option<u64>,
     /// When its next firing is, in wall-clock microseconds.
     pub(crate) next_at: Option<u64>,
@@ -185,8 +185,7 @@ impl RunSpec {
     /// The job still joins the list, with its period unless the run has another.
     pub(crate) fn within_outer_run(mut self, outer: &OuterLease, own_lock: LockName) -> Self {
         let stated = stated_work(outer.work.as_ref());
-        let shared_slot =
-            self.slot().and_then(|slot| shared_slot(slot, stated.as_ref(), outer.slot.as_deref()));
+        let shared_slot = self.slot().and_then(|slot| shared_slot(slot, stated.as_ref()));
         let has_same_key = shared_slot.as_ref().is_some_and(|slot| outer.slot.as_deref() == Some(slot.key()));
         if let Some(slot) = shared_slot
             && (has_same_key || !fault!("nested_job_shares_markers"))
@@ -216,8 +215,7 @@ impl RunSpec {
     pub fn has_slot_of_outer_run(&self, token: Token) -> bool {
         let outer = Enclosing::read(&Variables::default());
         let stated = stated_work(outer.work.get(&token.get()));
-        let key = outer.slots.get(&token.get()).and_then(Value::as_str);
-        self.slot().is_some_and(|slot| shared_slot(slot, stated.as_ref(), key).is_some())
+        self.slot().is_some_and(|slot| shared_slot(slot, stated.as_ref()).is_some())
     }
 
     /// Returns the run as it was `age` ago, if that was in another slot. A repeated request gets an earlier grant.
@@ -445,13 +443,9 @@ fn stated_work(work: Option<&Value>) -> Option<RunningWork> {
     serde_json::from_value(work?.clone()).ok()
 }
 
-/// Returns a slot as an enclosing run has it, if both have the same period. An older run gives only its `key`.
-fn shared_slot(slot: &PeriodSlot, stated: Option<&RunningWork>, key: Option<&str>) -> Option<PeriodSlot> {
-    match stated {
-        Some(stated) => slot.within(&stated.work),
-        None if slot.is_within_key(key?) => Some(slot.clone()),
-        None => None,
-    }
+/// Returns a slot as an enclosing run has it, if both have the same period.
+fn shared_slot(slot: &PeriodSlot, stated: Option<&RunningWork>) -> Option<PeriodSlot> {
+    slot.within(&stated?.work)
 }
 
 /// Returns the number of an attempt. It is 1 for a job that stores none.

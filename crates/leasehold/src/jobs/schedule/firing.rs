@@ -27,18 +27,11 @@ pub struct Firing {
     standby_ms: u64,
     /// Whether the scheduler makes no further try.
     is_last: bool,
-    /// A scheduler of version 0.1.3, whose executable has been replaced, sends none of the rest.
-    #[serde(default)]
     slot: Option<FixedSlot>,
-    #[serde(default)]
     siblings: Vec<String>,
-    #[serde(default)]
     line: Option<Box<StatedLine>>,
-    #[serde(default)]
     next_start: Option<String>,
-    #[serde(default)]
     next_start_at: Option<u64>,
-    #[serde(default)]
     next_at: Option<u64>,
     /// Set if `leasehold trigger` has asked for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

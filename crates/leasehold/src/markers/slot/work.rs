@@ -130,14 +130,6 @@ impl PeriodSlot {
         (self.period() == theirs.period() || own.is_same_as(&theirs)).then_some(own)
     }
 
-    /// Returns whether an enclosing run that tells only its slot's key, as older versions do, has the same period.
-    pub(crate) fn is_within_key(&self, outer_key: &str) -> bool {
-        // Zones differ by up to 26 hours.
-        let nearby = [-26, -13, 13, 26].map(|hours| shifted(self.at, hours * HOUR));
-        let has_key = |time: &Timestamp| self.period().slot_at(*time, &self.zone) == outer_key;
-        self.key == outer_key || (self.period().is_calendar() && nearby.iter().any(has_key))
-    }
-
     /// Returns whether both are the same work. A key that spells out a slot, such as `2025-06-03`, is that slot.
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
         if self.spec.is_constant() || other.spec.is_constant() {
@@ -244,13 +236,5 @@ mod tests {
         assert!(!is_superseded(&own, firing("*/5 * * * *", "01:15", "b", &[])), "another command");
         let sibling = firing("10 * * * 1-5", "01:10", "a", &["*/5 * * * *"]);
         assert!(!is_superseded(&sibling, firing("*/5 * * * *", "01:15", "a", &[])), "two lines of one file");
-    }
-
-    #[test]
-    fn an_older_enclosing_run_in_another_zone_has_the_same_period() {
-        let inner = slot("daily", "UTC", "2027-02-01T18:00:00Z");
-        assert!(inner.is_within_key("2027-02-02"));
-        assert!(!inner.is_within_key("2027-02-01T18"));
-        assert!(!inner.is_within_key("2027-W05"));
     }
 }

@@ -47,7 +47,7 @@ async fn a_job_keeps_its_last_success_and_all_that_follows() {
     assert_eq!((left.len(), left[0].as_str()), (41, "ok"));
     assert_eq!(world.outcomes("unlisted").await, ["ok"]);
     assert_eq!((world.outcomes("never").await.len(), world.outcomes("order:1").await.len()), (3, 0));
-    assert_eq!(world.read([name("unlisted")].into()).await.len(), 3);
+    assert_eq!(world.read([super::name("unlisted")].into()).await.len(), 3);
 }
 
 #[tokio::test]

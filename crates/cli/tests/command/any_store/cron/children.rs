@@ -1,7 +1,4 @@
-//! What a scheduler's runs cost it, and what they inherit from it.
-
-use std::fs::{Permissions, rename, set_permissions};
-use std::os::unix::fs::PermissionsExt as _;
+//! What a scheduler's runs cost it.
 
 use leasehold_testbed::wait;
 
@@ -20,17 +17,4 @@ fn more_jobs_run_at_once_than_the_scheduler_has_descriptors() {
     let process = Scheduler::spawn(&env, command);
     wait::until("all jobs are running", || env.read("started").len() == JOBS);
     Scheduler { pid: process.pid(), process }.stop();
-}
-
-#[test]
-fn the_run_of_another_version_gets_no_socket_that_it_would_pass_on() {
-    let env = Fixture::any_store();
-    env.write("crontab", "* * * * * ? leasehold run j -- true\n");
-    let process = Scheduler::spawn(&env, env.shell("cp $LH leasehold; exec ./leasehold cron crontab"));
-    env.write("older", "#!/bin/sh\necho \"socket: $LEASEHOLD_FIRING_NOTE\" >> inherited\n");
-    set_permissions(env.path("older"), Permissions::from_mode(0o755)).unwrap();
-    rename(env.path("older"), env.path("leasehold")).unwrap();
-    wait::until("the other version has run", || !env.read("inherited").is_empty());
-    Scheduler { pid: process.pid(), process }.stop();
-    assert_eq!(env.read("inherited").lines().next(), Some("socket: "));
 }

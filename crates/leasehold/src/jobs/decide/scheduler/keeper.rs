@@ -190,7 +190,10 @@ fn after_beat(earlier: &[String], mut versions: Versions, now: BootTime, memory:
         versions::prune(&versions)
     };
     changes.removed.extend(keys);
-    changes.joins.extend(versions::missing_joins(&versions, memory.join_of(&memory.load.version)));
+    let join = memory.join_of(&memory.load.version);
+    if !versions.joins.contains(&join) {
+        changes.joins.push(join);
+    }
     memory.joined.insert(memory.load.version.clone());
     for version in memory.joined.clone() {
         if version != memory.load.version {

@@ -1,4 +1,4 @@
-//! The texts of an entry's markers. Every field that was added later is optional, because older versions drop it.
+//! The texts of an entry's markers. Every field that was added later is optional, because stored facts may lack it.
 
 use std::fmt;
 use std::mem::{Discriminant, discriminant};

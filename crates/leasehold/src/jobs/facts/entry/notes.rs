@@ -1,4 +1,4 @@
-//! Short-lived markers beside a job's facts. They expire by themselves, and older versions ignore them.
+//! Short-lived markers beside a job's facts. They expire by themselves.
 
 use std::time::Duration;
 

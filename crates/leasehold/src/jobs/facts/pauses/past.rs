@@ -1,7 +1,7 @@
 //! Remembers when pauses began and ended, so that a job is not blamed for the runs that a pause has kept from it.
 //!
 //! A pause's marker ends with it. So each pattern also has a marker under `lh:pauses:past`, which describes its latest
-//! pause and outlasts it. Older versions write none, and the job's skips then show when it was last paused.
+//! pause and outlasts it. Where it is missing, the job's skips show when it was last paused.
 
 use std::time::Duration;
 

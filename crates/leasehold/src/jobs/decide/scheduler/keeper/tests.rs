@@ -312,7 +312,7 @@ fn an_undecided_job_keeps_its_load_and_outlasts_it() {
     let mut new = Host::started("b", "x", store);
     store.undecided.insert("y".to_owned());
     assert_eq!(new.round_after(10, store), ["review y: LineRemoved", "announce y"]);
-    // A scheduler of an older release removes the load without a review.
+    // The load disappears without a review.
     store.loads.pop();
     store.undecided.clear();
     assert_eq!(new.round_after(10, store), ["review y: LineRemoved", "announce y"]);

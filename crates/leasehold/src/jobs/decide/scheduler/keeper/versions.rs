@@ -130,16 +130,6 @@ pub(super) fn prune(versions: &Versions) -> Changes {
     changes
 }
 
-/// Returns the joins that the store lacks: the scheduler's `own`, and one for each other version that a scheduler up to 0.1.5
-/// runs. Such a scheduler records no stop, so its version must never count as withdrawn.
-pub(super) fn missing_joins(versions: &Versions, own: Join) -> Vec<Join> {
-    let unrecorded =
-        versions.heartbeats.iter().filter(|it| it.scheduler.is_none() && it.version != own.version);
-    let mut joins: BTreeSet<_> = unrecorded.map(|heartbeat| Join::of_unknown(&heartbeat.version)).collect();
-    joins.insert(own);
-    joins.into_iter().filter(|join| !versions.joins.contains(join)).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
