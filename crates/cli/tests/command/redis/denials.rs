@@ -1,4 +1,4 @@
-//! A job ends while the server denies its requests. A refused login is retried, and a missing permission is not.
+//! The server denies requests. A refused login is retried, and a missing permission is not.
 
 use leasehold_testbed::servers::redis::Redis;
 use leasehold_testbed::wait;
@@ -40,4 +40,15 @@ fn marker_does_not_wait_for_a_missing_permission() {
     wait::until("the run has given up", || !job.is_running());
     let output = job.wait();
     assert!(output.stderr.contains("lacks a required permission"), "{output:?}");
+}
+
+#[test]
+fn a_user_who_may_only_read_gets_the_list_of_jobs() {
+    let Some(env) = super::start(Redis::default().line("user reader on >word ~* &* +@all -@write")) else {
+        return;
+    };
+    assert_eq!(env.run(&["run", "report", "--once", "daily", "--", "true"]).exit_code(), 0);
+    let url = format!("redis://reader:word@{}", env.server().address());
+    let jobs = env.run(&["-s", &url, "jobs"]);
+    assert!(jobs.exit_code() == 0 && jobs.stdout.contains("report  ok"), "{jobs:?}");
 }

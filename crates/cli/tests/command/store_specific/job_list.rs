@@ -44,11 +44,11 @@ fn counting_relay(server: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
     (address, bytes)
 }
 
-/// Writes a run as a version without the list does. It is large, so that records outweigh the logins.
+/// Writes the record of a run. It is large, so that records outweigh the logins.
 #[derive(Clone)]
-struct OldRun(usize);
+struct LargeRun(usize);
 
-impl AsyncLedger<()> for OldRun {
+impl AsyncLedger<()> for LargeRun {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<()>> {
         let record = Record {
             kind: RecordKind::Run,
@@ -74,7 +74,7 @@ fn ten_times_the_history_takes_the_same_bytes(kind: Kind) {
     };
     let [few, many] = [40, 360].map(|runs| {
         for run in 0..JOBS * runs {
-            client.read_ledger(OldRun(run % JOBS)).unwrap();
+            client.read_ledger(LargeRun(run % JOBS)).unwrap();
         }
         jobs();
         jobs()
@@ -83,17 +83,17 @@ fn ten_times_the_history_takes_the_same_bytes(kind: Kind) {
 }
 
 #[test]
-fn jobs_skips_the_searched_history_on_redis() {
+fn jobs_reads_only_the_newest_records_on_redis() {
     ten_times_the_history_takes_the_same_bytes(Kind::Redis);
 }
 
 #[test]
-fn jobs_skips_the_searched_history_on_postgres() {
+fn jobs_reads_only_the_newest_records_on_postgres() {
     ten_times_the_history_takes_the_same_bytes(Kind::Postgres);
 }
 
 #[test]
-fn jobs_skips_the_searched_history_on_mariadb() {
+fn jobs_reads_only_the_newest_records_on_mariadb() {
     ten_times_the_history_takes_the_same_bytes(Kind::Mysql);
 }
 
@@ -117,7 +117,7 @@ fn jobs_makes_no_more_requests_for_a_crontab_as_its_history_grows_on_redis() {
     };
     let [few, many] = [40, 360].map(|runs| {
         for run in 0..JOBS * runs {
-            client.read_ledger(OldRun(run % JOBS)).unwrap();
+            client.read_ledger(LargeRun(run % JOBS)).unwrap();
         }
         requests();
         requests()
