@@ -35,11 +35,12 @@ fn has_only_units(text: &str, units: &[&str]) -> bool {
     words.all(|word| word.is_empty() || units.contains(&word))
 }
 
-/// Leaves each number at most one leading zero. A period may have any number of them, but jiff limits the digits.
+/// Shortens leading zeros, because a period may have any number of them and jiff limits the digits. Two remain, so that
+/// the key `00` does not become `0`.
 fn without_padding(text: &str) -> String {
     let mut short = String::new();
     for mut term in text.split_inclusive(|c: char| c.is_ascii_alphabetic()) {
-        while term.starts_with("00") {
+        while term.starts_with("000") {
             term = &term[1..];
         }
         short.push_str(term);
