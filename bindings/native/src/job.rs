@@ -4,9 +4,9 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, Value, check_period};
+use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, Value};
 use leasehold::bindings::schedule;
-use leasehold::jobs::{Ending, Rules};
+use leasehold::jobs::Ending;
 use leasehold::{Lost, LostReason, Result, Skip, StopHandle};
 
 use crate::handles::Table;
@@ -74,11 +74,6 @@ fn read_description(request: &mut Request<'_>) -> Result<Description> {
 
 /// Reads what the binding writes, with the options that only a schedule uses.
 pub(crate) fn read_scheduled(request: &mut Request<'_>) -> Result<(Description, schedule::Options)> {
-    let rules = match request.text().as_str() {
-        "ONCE" => Rules::Once,
-        "SHEDLOCK" => Rules::ShedLock,
-        _ => Rules::All,
-    };
     let name = request.text();
     let mut options = Options::default();
     let mut schedule = schedule::Options::default();
@@ -92,10 +87,7 @@ pub(crate) fn read_scheduled(request: &mut Request<'_>) -> Result<(Description, 
             }
         }
     }
-    if let Some(period) = options.period.as_ref().filter(|_| rules == Rules::Once) {
-        check_period(period, "oncePer")?;
-    }
-    Ok((Description::new(name, rules, options)?, schedule))
+    Ok((Description::new(name, options)?, schedule))
 }
 
 /// The result says whether the job should run, and then describes its lease or the skip.
@@ -166,8 +158,12 @@ pub fn end(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     let Some(Owner::Job(run)) = lease::take(lease).and_then(|held| held.owner) else {
         return Err(Lost::new(LostReason::Released).into());
     };
-    let ending =
-        Ending { failure: request.optional_text(), cooldown: request.duration(), is_stopped: request.flag() };
+    let ending = Ending {
+        failure: request.optional_text(),
+        cooldown: request.duration(),
+        is_stopped: request.flag(),
+        is_due_to_loss: request.flag(),
+    };
     let previous = (!ending.is_stopped).then(|| run.previous());
     let stoppable = Stoppable::new(lease, &run);
     call::start(async move {

@@ -2,6 +2,8 @@
 
 import { constants } from "node:os";
 
+import { LeaseLostError } from "./errors";
+
 /** The classes that say little by themselves. A failed `fetch` and a mistyped property are both a `TypeError`. */
 const GENERIC = new Set(["Error", "AggregateError", "RangeError", "ReferenceError", "SyntaxError", "TypeError"]);
 /** Node's own codes, besides those of the system. Any other `code` may be an application's data. */
@@ -43,4 +45,19 @@ export function describeFailure(error: unknown): string {
   const code = codeOf(error) ?? codeOf((error as { cause?: unknown }).cause);
   const place = placeOf(error);
   return [name, code, place && `at ${place}`].filter(Boolean).join(" ");
+}
+
+/**
+ * Returns whether an error is a `LeaseLostError`, or has one as its cause, as the `AbortError` of a lease's signal does.
+ * @internal
+ */
+export function isCausedByLoss(error: unknown): boolean {
+  const seen = new Set<unknown>();
+  for (let cause = error; cause instanceof Object && !seen.has(cause); cause = (cause as Error).cause) {
+    if (cause instanceof LeaseLostError) {
+      return true;
+    }
+    seen.add(cause);
+  }
+  return false;
 }

@@ -4,7 +4,7 @@ import { onAbort } from "./abort";
 import type { Use } from "./db/database";
 import type { Scope } from "./db/scope";
 import { join, type Outcome, transact } from "./db/transaction";
-import { describeFailure } from "./failure";
+import { describeFailure, isCausedByLoss } from "./failure";
 import { Grant } from "./grant";
 import * as input from "./input";
 import type { AnyWork } from "./input";
@@ -41,8 +41,9 @@ export class JobRun extends Lease {
 }
 
 /** Returns the request of `endJob`. `failure` is not set for a success. */
-function ending(failure: string | undefined, isStopped: boolean): Request {
-  return new Request().text(failure).duration(undefined).flag(isStopped);
+function ending(failure?: { reason: string; isStopped: boolean; isDueToLoss: boolean }): Request {
+  const request = new Request().text(failure?.reason).duration(undefined);
+  return request.flag(failure?.isStopped ?? false).flag(failure?.isDueToLoss ?? false);
 }
 
 /**
@@ -89,7 +90,8 @@ export class BegunRun {
       const reason = describeFailure(error);
       // Work that obeys a stop has no error of its own to record.
       const failure = isStopped && reason === "AbortError" ? "stopped" : reason;
-      throw await this.grant.fail(error, "endJob", ending(failure, isStopped));
+      const request = ending({ reason: failure, isStopped, isDueToLoss: isCausedByLoss(error) });
+      throw await this.grant.fail(error, "endJob", request);
     }
     if (this.#parent) {
       await this.#parent.outer.afterEnd(() => this.#endJoined());
@@ -111,7 +113,7 @@ export class BegunRun {
 
   /** While the store is down, this lasts for the job's standby time. An abort cuts that to one TTL. */
   async #succeed(): Promise<void> {
-    const ended = this.grant.end("endJob", ending(undefined, false));
+    const ended = this.grant.end("endJob", ending());
     const stopListening = this.#signal && onAbort(this.#signal, () => invoke("hurryJobEnd", this.grant.handle));
     try {
       await ended;

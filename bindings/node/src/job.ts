@@ -133,7 +133,7 @@ type Settings = input.Parsed<typeof JOB_OPTIONS & { catchUp: typeof input.durati
 /** Writes what `job::read_scheduled` reads. */
 function describe(request: Request, name: string, settings: Settings): Request {
   const entries = Object.entries(settings);
-  request.text("ALL").text(name).number(entries.length);
+  request.text(name).number(entries.length);
   for (const [option, value] of entries) {
     request.text(option.replace(/[A-Z]/g, "_$&"));
     if (typeof value === "string") {

@@ -1,12 +1,12 @@
-//! Jobs of every kind. Python runs the work between `begin` and `end`.
+//! Jobs. Python runs the work between `begin` and `end`.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, Value, check_period};
+use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, Value};
 use leasehold::bindings::{db, leases};
-use leasehold::jobs::{Ending, Rules};
+use leasehold::jobs::Ending;
 use leasehold::{Lost, LostReason};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
@@ -19,19 +19,8 @@ use crate::db::Transaction;
 use crate::lease::Lease;
 use crate::process::Owned;
 
-/// Returns the rules of the client's method with this name, and the names of its options.
-fn method_rules(method: &str) -> (Rules, &'static str) {
-    match method {
-        "once" => (Rules::Once, "remember ttl tz wait respect_pauses"),
-        "once_per" => (Rules::Once, "period remember ttl tz wait respect_pauses"),
-        "only_one" => (Rules::OnlyOne, "ttl wait max_hold at_least note fair respect_pauses"),
-        _ => (
-            Rules::All,
-            "period key tz tolerance wait at_least at_most overdue on_fail after remember ttl note \
-             standby retries retry_delay db",
-        ),
-    }
-}
+/// The options of `Client.job`.
+const OPTION_NAMES: &str = "period key tz tolerance wait at_least at_most overdue on_fail after remember ttl note standby retries retry_delay db";
 
 /// A keyword argument that is not `None`.
 struct Argument<'a, 'py> {
@@ -66,13 +55,12 @@ impl Value for Argument<'_, '_> {
     }
 }
 
-fn read_options(given: &Bound<'_, PyDict>, rules: Rules, names: &str) -> PyResult<Options> {
+fn read_options(given: &Bound<'_, PyDict>) -> PyResult<Options> {
     let mut options = Options::default();
     for (name, value) in given {
         let name = name.extract::<&str>()?;
-        let option = if name == "at_least" && rules == Rules::OnlyOne { "lock_at_least" } else { name };
-        let is_accepted = names.split(' ').any(|known| known == name)
-            && (value.is_none() || options.set(option, Argument { name, value: &value })?);
+        let is_accepted = OPTION_NAMES.split(' ').any(|known| known == name)
+            && (value.is_none() || options.set(name, Argument { name, value: &value })?);
         if !is_accepted {
             return Err(PyTypeError::new_err(format!("unexpected keyword argument '{name}'")));
         }
@@ -84,41 +72,27 @@ fn read_options(given: &Bound<'_, PyDict>, rules: Rules, names: &str) -> PyResul
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) client: Py<Client>,
-    /// The method of the client that described the job.
-    #[pyo3(get)]
-    method: String,
     pub(crate) description: Arc<Description>,
 }
 
 #[pymethods]
 impl Job {
     #[new]
-    fn new(client: Py<Client>, method: String, name: String, options: &Bound<'_, PyDict>) -> PyResult<Self> {
+    fn new(client: Py<Client>, name: String, options: &Bound<'_, PyDict>) -> PyResult<Self> {
         let py = options.py();
-        let (rules, names) = method_rules(&method);
         check_name(py, &name)?;
-        let options = read_options(options, rules, names)?;
-        if let Some(period) = options.period.as_ref().filter(|_| rules == Rules::Once) {
-            check_period(period, &method).map_err(|error| to_exception(py, &error))?;
-        }
-        let description = Description::new(name, rules, options).map_err(|error| to_exception(py, &error))?;
-        Ok(Self { client, method, description: Arc::new(description) })
+        let options = read_options(options)?;
+        let description = Description::new(name, options).map_err(|error| to_exception(py, &error))?;
+        Ok(Self { client, description: Arc::new(description) })
     }
 
     /// The result is a `JobRun` if the caller should do the work, and otherwise the outcome.
     fn begin(&self, py: Python<'_>) -> Call {
         let connection = self.client.get().connection(py);
         let description = self.description.clone();
-        let is_once = method_rules(&self.method).0 == Rules::Once;
         Call::new(async move {
             Ok(match description.begin(connection.client().await?).await? {
-                ControlFlow::Continue(run) => {
-                    // The lease of a `Once` was released with the namespace in its name.
-                    let full_name = is_once.then(|| run.leases()[0].name().to_string());
-                    let name = full_name.unwrap_or_else(|| description.name().to_owned());
-                    Begun::Run(JobRun::new(name, run))
-                }
-                ControlFlow::Break(skip) if is_once => Begun::OnceSkipped(skip.into()),
+                ControlFlow::Continue(run) => Begun::Run(JobRun::new(description.name().to_owned(), run)),
                 ControlFlow::Break(skip) => Begun::Skipped(skip.into()),
             })
         })
@@ -149,7 +123,6 @@ impl Job {
 pub(crate) enum Begun {
     Run(JobRun),
     Skipped(Skipped),
-    OnceSkipped(Skipped),
 }
 
 impl ToPython for Begun {
@@ -160,10 +133,6 @@ impl ToPython for Begun {
             Self::Skipped(Skipped { reason, busy, by, note, left, age }) => {
                 info(py, "Skipped", (reason, busy.to_python(py)?, by, note, seconds(left), seconds(age)))
             }
-            Self::OnceSkipped(Skipped { busy: Some(busy), .. }) => {
-                info(py, "InProgress", (busy.to_python(py)?,))
-            }
-            Self::OnceSkipped(Skipped { by, age, .. }) => info(py, "AlreadyDone", (by, seconds(age))),
         }
     }
 }
@@ -241,12 +210,15 @@ impl JobRun {
 
     /// Finishes the run. It has succeeded if there is no `failure` and its lease is valid. A caller that `is_stopped` makes
     /// no further attempt, even if the run counts as lost or as too long, and tries its marker for one TTL at most.
-    fn end(&self, py: Python<'_>, failure: Option<String>, is_stopped: bool) -> Call {
+    #[pyo3(signature = (failure, is_stopped, *, is_due_to_loss = false))]
+    fn end(&self, py: Python<'_>, failure: Option<String>, is_stopped: bool, is_due_to_loss: bool) -> Call {
         if is_stopped {
             drop(self.previous.take(py));
             drop(self.run.read(py, |run| run.stopper().stop()));
         }
         let run = self.run.take(py).and_then(|run| run.ok_or(Lost::new(LostReason::Released)));
-        Call::new(async move { run?.finish(Ending { failure, cooldown: None, is_stopped }).await })
+        Call::new(
+            async move { run?.finish(Ending { failure, cooldown: None, is_stopped, is_due_to_loss }).await },
+        )
     }
 }

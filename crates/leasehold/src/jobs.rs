@@ -4,7 +4,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `policy` | Names each difference between the APIs and front ends. |
+//! | `kind`, `state` | Whether a run is a job, a call or a plain lock; what a scheduler has decided for it. |
 //! | `settings` | Resolves the explicit options and the configuration. |
 //! | `outcome` | How a run can end, and why it may not start. |
 //! | `facts` | Every read and write of the store, and the formats. |
@@ -26,21 +26,22 @@ mod facts;
 mod forget;
 pub mod idempotent;
 pub(crate) mod job;
+mod kind;
 pub mod list;
 pub(crate) mod once;
 pub(crate) mod outcome;
-mod policy;
 pub(crate) mod run;
 pub mod schedule;
 mod settings;
+mod state;
 mod trigger;
 
 pub use self::facts::triggers::{FiringTime, TriggerResult};
 pub use self::facts::{namespaces, output, pauses, replace};
 pub use self::forget::{Forgotten, ListedPeriods, forget, listed_periods};
 pub use self::job::nested;
+pub use self::kind::RunKind;
 pub use self::outcome::{Ending, GiveUp, Overdue, Refusal, Remedy, RunEnd, Warning, WorkResult};
-pub use self::policy::Rules;
 pub use self::run::begin::Begun;
 pub use self::run::busy::BusyWarning;
 pub use self::run::claimant::{AfterFailedWatch, Claimant, Conditions, Grant, Halt, Phase, Sharing, Terms};
@@ -54,8 +55,8 @@ pub use self::run::spec::{RunSpec, Runner};
 pub use self::run::standby::{Forecast, Standby};
 pub use self::run::started::{FollowUp, Started};
 pub use self::settings::{
-    DEFAULT_RETRY_DELAY, InvalidSetting, JobOptions, JobSettings, OnceSettings, Recording, Recovery,
-    lock_mode,
+    DEFAULT_RETRY_DELAY, FirstTry, InvalidSetting, JobOptions, JobSettings, OnceSettings, Recording,
+    Recovery, lock_mode,
 };
 pub use self::trigger::{NotTriggered, Triggered, trigger};
 pub use crate::config::enclosing::CHAIN_VARIABLE;

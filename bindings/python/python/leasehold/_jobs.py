@@ -17,7 +17,7 @@ from leasehold._event_loops import check_abandoned_thread
 from leasehold._mistakes import report
 from leasehold._names import Name, Named, OfParameters
 from leasehold._process import logger
-from leasehold.errors import ForkedLease, LeaseholdError
+from leasehold.errors import ForkedLease, LeaseholdError, LeaseLost
 from leasehold.info import Skipped
 
 
@@ -87,7 +87,7 @@ def describe(
         if option in given:
             given[option] = convert(given[option])
     named = Named(
-        lambda name: _options.build(partial(_native.Job, client, "job", name), given), name, is_strict=client.strict
+        lambda name: _options.build(partial(_native.Job, client, name), given), name, is_strict=client.strict
     )
     return named, db
 
@@ -118,6 +118,17 @@ def _is_stop(error: BaseException | None) -> bool:
     return _signals.is_from_handler(error) if isinstance(error, SystemExit) else not isinstance(error, Exception)
 
 
+def _is_due_to_loss(error: BaseException | None) -> bool:
+    """Returns whether an exception is `LeaseLost`, or was raised while that was being handled."""
+    seen: set[int] = set()
+    while error is not None and id(error) not in seen:
+        if isinstance(error, LeaseLost):
+            return True
+        seen.add(id(error))
+        error = error.__cause__ or error.__context__
+    return False
+
+
 @contextlib.contextmanager
 def ending(
     run: _native.JobRun, error: BaseException | None, *, is_cancelled: bool = False
@@ -129,7 +140,7 @@ def ending(
         _transactions.check_committed("done-before-commit", event="a job ends")
     try:
         with _grants.ending(run):
-            yield run.end(failure, is_cancelled or _is_stop(error))
+            yield run.end(failure, is_cancelled or _is_stop(error), is_due_to_loss=_is_due_to_loss(error))
     except LeaseholdError as problem:
         is_exit_of_child = error is not None and isinstance(problem, ForkedLease)
         if failure is None and not is_exit_of_child:

@@ -1,4 +1,4 @@
-//! Jobs of every kind, whose work the caller runs itself between a begin and a finish.
+//! Jobs whose work the caller runs itself between a begin and a finish.
 
 mod options;
 
@@ -13,38 +13,25 @@ use super::leases;
 use super::lock::configure;
 use crate::client::Leasehold;
 use crate::config::period::{Period, Zone, timestamp};
-use crate::jobs::job::handle::{Enclosing, Job, JobOutcome, parse_once, parse_period};
+use crate::jobs::job::handle::{Enclosing, Job, parse_period};
 use crate::jobs::job::stop::StopHandle;
-use crate::jobs::once::{Once, OnceOutcome};
 use crate::jobs::outcome::Skip;
 use crate::jobs::run::job_run::JobRun;
-use crate::jobs::{Ending, FollowUp, JobOptions, Rules, RunSpec, Started};
+use crate::jobs::{Ending, FollowUp, JobOptions, RunSpec, Started};
 use crate::lease::Lease;
-use crate::markers::OnceSpec;
-use crate::mistakes::{Mistake, Situation};
 
 /// A job that is not yet bound to a client.
 #[derive(Debug)]
 pub struct Description {
     name: String,
-    rules: Rules,
     options: Options,
-    /// Whether `only_one` was given a wait, which a strict client refuses.
-    ignores_wait: bool,
 }
 
 impl Description {
-    /// Describes a job. With [`Rules::Once`] and no period, the name is its key, and an invalid option is reported on
-    /// first use.
-    pub fn new(name: String, rules: Rules, mut options: Options) -> Result<Self> {
-        if rules != Rules::Once {
-            options.parse(rules)?;
-        }
-        let ignores_wait = rules == Rules::OnlyOne && options.wait.take().is_some_and(|wait| !wait.is_zero());
-        if ignores_wait {
-            tracing::warn!(target: "leasehold::job", %name, "{}", Mistake::OnlyOneWait.text(&[]));
-        }
-        Ok(Self { name, rules, options, ignores_wait })
+    /// Describes a job.
+    pub fn new(name: String, options: Options) -> Result<Self> {
+        options.parse()?;
+        Ok(Self { name, options })
     }
 
     /// Returns the name without its namespace.
@@ -54,20 +41,14 @@ impl Description {
 
     /// Binds the job to a client.
     pub fn job(&self, client: &Leasehold) -> Job {
-        let Self { name, rules, options, ignores_wait } = self;
-        let job = match rules {
-            Rules::Once => client.once(name).0,
-            _ => Job::new(client, name, client.lock(name), *rules),
-        };
-        let job = Job { uses_db: options.db, ..job };
-        let job = job.with_lock(|lock| configure(lock, &options.lock)).with(|defaults| {
-            if *ignores_wait {
-                Mistake::OnlyOneWait.refuse(Situation::before_work(client.client.shared.is_strict), &[])?;
-            }
-            let given = options.parse(*rules)?;
-            *defaults = JobOptions { once: given.once.or(defaults.once.take()), ..given };
-            Ok(())
-        });
+        let Self { name, options } = self;
+        let mut job = Job::new(client, name).with_lock(|lock| configure(lock, &options.lock));
+        job.uses_db = options.db;
+        job.options = options.parse();
+        if options.is_shedlock {
+            let file = job.file();
+            job.options = job.options.map(|given| given.for_shedlock(options.respect_pauses, &file));
+        }
         match client.variables.zone().filter(|_| self.has_local_zone(&job)) {
             Some(zone) => job.set(|options| options.tz = Some(zone)),
             None => job,
@@ -94,21 +75,9 @@ impl Description {
         Some(self.job(client).default_zone_unlike(&zone).filter(|_| !is_hosts)?.to_string())
     }
 
-    /// Takes the job's locks, or returns why it must not run. With [`Rules::Once`], a pause is reported as a cooldown.
+    /// Takes the job's locks, or returns why it must not run.
     pub async fn begin(&self, client: &Leasehold) -> Result<ControlFlow<Skip, Run>> {
-        let job = self.job(client);
-        Ok(match Box::pin(job.begin()).await? {
-            ControlFlow::Continue(run) => ControlFlow::Continue(Run(run)),
-            ControlFlow::Break(skip @ (Skip::Paused { .. } | Skip::GaveUp { .. }))
-                if self.rules == Rules::Once =>
-            {
-                ControlFlow::Break(match Once(job).outcome::<(), ()>(JobOutcome::Skipped(skip.clone()))? {
-                    OnceOutcome::InProgress(busy) => Skip::Cooldown(busy),
-                    OnceOutcome::Ran(_) | OnceOutcome::AlreadyDone { .. } => skip,
-                })
-            }
-            ControlFlow::Break(skip) => ControlFlow::Break(skip),
-        })
+        Ok(Box::pin(self.job(client).begin()).await?.map_continue(Run))
     }
 
     /// Stands by for the attempt that follows a finished run of this caller, and begins it. A skip means that another host
@@ -129,7 +98,7 @@ pub async fn begin_inside(client: &Leasehold, spec: RunSpec, token: Token) -> Re
     let group = spec.slot().map(|slot| format!("\n{}", slot.period())).unwrap_or_default();
     let enclosing = Enclosing { token, slot, work: outer.work.get(&token.get()).cloned(), group };
     let name = spec.name().as_str();
-    let job = Job::new(client, name, client.lock(name), Rules::Command);
+    let job = Job::new(client, name);
     let job = Job { enclosing: Some(Box::new(enclosing)), ..job };
     Ok(Box::pin(job.begin_as(spec, &job.file())).await?.map_continue(Run))
 }
@@ -143,15 +112,6 @@ impl Previous {
     pub fn has_next(&self) -> bool {
         matches!(self.0.follow_up(), FollowUp::Retry { .. })
     }
-}
-
-/// Rejects text that the library would take for a key, which would stop a job for good if the caller had swapped the
-/// period and the name. `method` is the caller's name for [`Leasehold::once_per`].
-pub fn check_period(text: &str, method: &str) -> Result<()> {
-    if text.parse::<OnceSpec>().is_ok_and(|spec| spec.is_constant()) {
-        parse_period(text, &format!("{method}(\"daily\", NAME)"))?;
-    }
-    Ok(())
 }
 
 /// A skip, in the form that other languages present.

@@ -15,6 +15,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::guard::{Guard, Options};
 use crate::jobs::idempotent::{Idempotent, IdempotentRun};
+use crate::jobs::outcome::Ending;
 use crate::jobs::run::job_run::JobRun;
 use crate::lease::Lease;
 use crate::primitives::kept::Kept;
@@ -151,7 +152,7 @@ impl Place {
         }
         let Joined { guards: _, calls, jobs } = std::mem::take(&mut *self.joined());
         let runs = calls.into_iter().map(|call| call.run).chain(jobs);
-        let finished = join_all(runs.map(|run| Box::pin(run.finish_with_transaction(None))));
+        let finished = join_all(runs.map(|run| Box::pin(run.finish_with_transaction(Ending::default()))));
         join(finished, self.open.kept.release()).await;
     }
 }

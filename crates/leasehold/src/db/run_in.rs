@@ -162,7 +162,7 @@ impl Idempotent {
         if place.is_joined && (is_repeat || matches!(result, Ok(Ok(_)))) {
             place.hold_call(call);
         } else {
-            Box::pin(join(call.run.finish_with_transaction(None), place.end())).await;
+            Box::pin(join(call.run.finish_with_transaction(Ending::default()), place.end())).await;
         }
         result
     }
@@ -298,13 +298,14 @@ async fn perform_in<D: Database, T, E: From<D::Error>>(
     let ending = match &outcome {
         Ok(Ok(JobOutcome::Ran(result))) => Ending::of(result),
         Ok(Ok(JobOutcome::Skipped(_))) => Ending::default(),
+        Ok(Err(Error::Lost(_))) => Ending::lost(),
         Ok(Err(error)) => Ending::failed(&RecordText::short_error(&error.to_string())),
         Err(_) => Ending::failed("panic"),
     };
     if place.is_joined && ending.failure.is_none() {
         place.hold_job(run);
     } else {
-        Box::pin(join(run.finish_with_transaction(ending.failure), place.end())).await;
+        Box::pin(join(run.finish_with_transaction(ending), place.end())).await;
     }
     outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

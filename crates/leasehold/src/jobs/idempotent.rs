@@ -1,7 +1,7 @@
 //! Idempotent calls: one caller does the work for a key, and every caller gets its result.
 //!
-//! A call is a [`Job`] on the key's own lock. It has the marker of [`Leasehold::once`], so the two never repeat each
-//! other's work.
+//! A call is a [`Job`] on the key's own lock. Its marker is that of a job with the key `done`, so the two never repeat
+//! each other's work.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ pub use super::facts::key::{Fingerprint, lock_name};
 pub use super::facts::result as stored;
 use super::facts::result::{Replay, Request, Stored, Value};
 use super::job::handle::Job;
-use super::once;
+use super::kind::RunKind;
 use super::outcome::{Ending, Remembered, Skip};
-use super::policy::Rules;
 use super::run::job_run::JobRun;
 use super::run::row_lookup::RowLookup;
 use super::settings::JobOptions;
 use crate::client::Leasehold;
+use crate::config::period::Period;
 use crate::config::{LockSettings, OnceAfter, Wait};
 use crate::lease::Lease;
 use crate::markers::PeriodSlot;
@@ -31,6 +31,8 @@ use crate::primitives::kept::Kept;
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::{poll_under, span_of};
 
+/// The key of every call's marker. `leasehold run NAME --once-key done` uses the same one.
+const DONE: &str = "done";
 /// How long a result is kept, unless the caller or the configuration says otherwise.
 const DEFAULT_REMEMBER: Duration = Duration::from_secs(24 * 3600);
 /// The shortest default wait. Some stores round a short TTL up.
@@ -52,7 +54,8 @@ pub fn job_options(
     let wait = wait_or_default(wait, ttl);
     let configured = file.once_keep.as_ref().map(|keep| keep.value);
     JobOptions {
-        once: Some(once::done()),
+        kind: RunKind::Call,
+        once: Some(Period::Text(DONE.to_owned()).into()),
         once_after: Some(OnceAfter::Success),
         once_keep: Some(remember.or(configured).unwrap_or(DEFAULT_REMEMBER)),
         wait: (!wait.is_zero()).then_some(Wait::For(wait)),
@@ -106,13 +109,8 @@ impl Leasehold {
     /// ```
     pub fn idempotent(&self, key: impl AsRef<str>) -> Idempotent {
         let name = lock_name(key.as_ref());
-        let job = self.once(name.as_ref().map_or("", |name| name.as_str())).0.with(|_| name.map(drop));
-        Idempotent {
-            job: Job { rules: Rules::Idempotent, ..job },
-            request: Request::default(),
-            wait: None,
-            remember: None,
-        }
+        let job = Job::new(self, name.as_ref().map_or("", |name| name.as_str())).with(|_| name.map(drop));
+        Idempotent { job, request: Request::default(), wait: None, remember: None }
     }
 }
 
@@ -381,7 +379,7 @@ impl IdempotentRun {
         let Self { run, request } = self;
         if run.commit().get().is_some() {
             // Its transaction has stored the result.
-            return run.finish_with_transaction(None).await;
+            return run.finish_with_transaction(Ending::default()).await;
         }
         let name = run.lease().name().clone();
         run.set_remembered(Stored::of_call(name.as_str(), request, value).text());

@@ -6,7 +6,6 @@ use leasehold_core::{Busy, ConfigError, Cooldown, Note, Result};
 
 use super::job::handle::{Job, JobOutcome, parse_once};
 use super::outcome::{Remembered, Skip};
-use super::policy::Rules;
 use super::run::job_run::JobRun as OnceRun;
 use crate::client::Leasehold;
 use crate::config::OnceAfter;
@@ -111,7 +110,7 @@ impl Leasehold {
     }
 
     fn once_in(&self, short_name: &str, period: Result<OnceSpec, ConfigError>) -> Once {
-        let job = Job::new(self, short_name, self.lock(short_name), Rules::Once);
+        let job = Job::new(self, short_name);
         Once(job.with(|options| period.map(|spec| options.once = Some(spec))))
     }
 }
@@ -177,7 +176,7 @@ impl Once {
     /// Sets whether `leasehold pause` stops the job. Defaults to the configuration key `respect_pauses` for a job with
     /// a period, and otherwise to `false`. A paused job returns [`OnceOutcome::InProgress`], with the pause as the cooldown.
     pub fn respect_pauses(self, respect: bool) -> Self {
-        Self(self.0.set(|options| options.respect_pauses = Some(respect)))
+        Self(self.0.set(|options| options.ignores_pauses = !respect))
     }
 
     /// Gives the outcome of the job the form that this type returns.

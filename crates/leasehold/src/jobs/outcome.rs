@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use leasehold_core::{Busy, Code, ConfigError, Error, LockName, Lost, Marker, Result};
+use leasehold_core::{Busy, Code, ConfigError, Error, LockName, Lost, LostReason, Marker, Result};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -74,6 +74,9 @@ pub struct Ending {
     pub cooldown: Option<Duration>,
     /// Whether it failed because it was cancelled or told to stop. A standby then takes over, without using a retry.
     pub is_stopped: bool,
+    /// Whether it failed because it was told of a lost lease, by an error or by a cancellation. That counts only if the
+    /// run's own lease is lost.
+    pub is_due_to_loss: bool,
 }
 
 impl Ending {
@@ -83,14 +86,23 @@ impl Ending {
         Self { failure: Some(reason.to_owned()), ..Self::default() }
     }
 
+    /// Returns the ending of work that was cancelled because its lease was lost.
+    pub(crate) fn lost() -> Self {
+        Self { is_due_to_loss: true, ..Self::failed("lost") }
+    }
+
     pub(crate) fn of<T, E>(result: &Result<T, E>) -> Self {
         if result.is_ok() { Self::default() } else { Self::failed(std::any::type_name::<E>()) }
     }
 
-    pub(crate) fn work(&self) -> WorkResult {
+    /// Returns what has become of the work, given the state of its lease when it ended.
+    pub(crate) fn work(&self, lease: &Result<(), Lost>) -> WorkResult {
+        // The time limit ends the lease too, but that is a failure of the work.
+        let is_lost = lease.as_ref().is_err_and(|lost| lost.reason != LostReason::HeldTooLong);
         match self.failure {
             None => WorkResult::Succeeded,
             Some(_) if self.is_stopped => WorkResult::Stopped,
+            Some(_) if self.is_due_to_loss && is_lost => WorkResult::StoppedForLoss,
             Some(_) => WorkResult::Failed,
         }
     }

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use leasehold_core::{Code, ConfigError, Error, LockMode, MAX_DURATION};
-use serde::{Deserialize, Serialize};
 
-use super::policy::{ConfigKeys, Policy, Role, Rules};
+use super::kind::RunKind;
 use crate::client::Leasehold;
 use crate::config::period::Zone;
 use crate::config::{LockSettings, OnFail, OnceAfter, Origin, Setting, Wait, exact};
@@ -16,10 +15,23 @@ use crate::primitives::mutex::Lock;
 /// The delay before the first retry, unless the job sets one.
 pub const DEFAULT_RETRY_DELAY: Duration = Duration::from_secs(60);
 
+/// Whether a run that finds the lock free starts even if earlier attempts have used up the limits.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum FirstTry {
+    /// The call may be a task queue's own retry.
+    #[default]
+    Always,
+    /// The system's cron expects each of its starts to run.
+    WithoutStandby,
+    /// A client of the service retries by repeating its request, so the limits must bind that.
+    Never,
+}
+
 /// The options that a caller gave. They override the configuration.
 #[derive(Debug, Clone, Default)]
 #[expect(missing_docs, reason = "`LockSettings` describes the keys of the same names")]
 pub struct JobOptions {
+    pub kind: RunKind,
     pub once: Option<OnceSpec>,
     pub tz: Option<Zone>,
     pub once_after: Option<OnceAfter>,
@@ -30,7 +42,6 @@ pub struct JobOptions {
     pub at_most: Option<Duration>,
     pub overdue: Option<Duration>,
     pub on_fail: Option<OnFail>,
-    pub respect_pauses: Option<bool>,
     pub no_history: Option<bool>,
     pub standby: Option<Duration>,
     pub retries: Option<u32>,
@@ -39,6 +50,21 @@ pub struct JobOptions {
     pub excludes_standby: Option<&'static str>,
     /// Whether the job joins the list of jobs even without a period or an overdue limit.
     pub is_listed: bool,
+    pub first_try: FirstTry,
+    /// Whether a job runs even while it is paused.
+    pub ignores_pauses: bool,
+    /// Whether a job takes only `tz`, `overdue` and `no_history` from the configuration, as the other kinds of run do.
+    pub ignores_job_keys: bool,
+}
+
+impl JobOptions {
+    /// Returns these options with the presets of the ShedLock provider. Its annotation states a job's limits, and it obeys
+    /// pauses only if its builder or the configuration says so.
+    #[must_use]
+    pub(crate) fn for_shedlock(self, respect_pauses: Option<bool>, file: &LockSettings) -> Self {
+        let respects_pauses = respect_pauses.or(value(&file.respect_pauses, true)).unwrap_or(false);
+        Self { is_listed: true, ignores_pauses: !respects_pauses, ignores_job_keys: true, ..self }
+    }
 }
 
 /// What a job writes besides its marker.
@@ -102,7 +128,7 @@ impl OnceSettings {
         tz: Option<Zone>,
         file: &LockSettings,
     ) -> Result<Option<Self>, InvalidSetting> {
-        Ok(JobSettings::resolve(JobOptions { once, tz, ..JobOptions::default() }, file, Rules::All)?.once)
+        Ok(JobSettings::resolve(JobOptions { once, tz, ..JobOptions::default() }, file)?.once)
     }
 
     /// Returns the slot of a run that begins at this wall-clock time.
@@ -173,25 +199,11 @@ impl Recovery {
     }
 }
 
-/// What a scheduler states about its line, or its program's schedule. Each of its runs carries that to the list of jobs.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct StatedLine {
-    /// Its schedule and its zone, unless they are those of the period.
-    pub(crate) firings: Option<(String, String)>,
-    /// Whether no other line of its table starts the period.
-    pub(crate) has_exact_firings: bool,
-    /// The `--name` of its crontab.
-    pub(crate) crontab: Option<String>,
-    /// Its file and its number.
-    pub(crate) origin: Option<String>,
-    /// Whether the line itself sets the overdue limit. A rule may differ between the hosts of one crontab.
-    pub(crate) sets_limit: bool,
-}
-
 /// The effective settings of a job.
 #[derive(Debug, Clone)]
 pub struct JobSettings {
+    /// What kind of run it is.
+    pub kind: RunKind,
     /// The period or key.
     pub once: Option<OnceSettings>,
     /// How long to wait for the lock. A job with a standby has no wait.
@@ -214,20 +226,20 @@ pub struct JobSettings {
     pub writes_history: bool,
     /// Whether a run may last while later periods have theirs.
     pub overlaps: bool,
-    pub(crate) policy: Policy,
+    pub(crate) first_try: FirstTry,
+    /// Whether all keys of the configuration apply, such as `wait`, `also` and `slots`.
+    pub(crate) uses_job_keys: bool,
+    /// Whether it joins the list of jobs even without a period or an overdue limit.
+    pub(crate) is_always_listed: bool,
     /// Whether every run of its period is recorded with its slot. That of a job inside a plain `leasehold run` is not.
     pub(crate) records_slots: bool,
-    /// The other periods that its scheduler has under the same name.
-    pub(crate) siblings: Vec<String>,
     /// The overdue limit that the caller gave, as opposed to a rule.
     pub(crate) given_overdue: Option<Duration>,
-    /// `None` unless a scheduler of this version has started it, or is standing by for it.
-    pub(crate) line: Option<Box<StatedLine>>,
 }
 
 impl JobSettings {
-    /// Combines the options with those keys of `file` that `rules` selects.
-    pub fn resolve(options: JobOptions, file: &LockSettings, rules: Rules) -> Result<Self, InvalidSetting> {
+    /// Combines the options with those keys of `file` that apply to their kind of run.
+    pub fn resolve(options: JobOptions, file: &LockSettings) -> Result<Self, InvalidSetting> {
         // No `..`, so that a new key must be used or declined.
         let LockSettings {
             once,
@@ -241,8 +253,9 @@ impl JobSettings {
             at_most,
             overdue,
             on_fail,
-            respect_pauses,
             no_history,
+            // Only the preset of the ShedLock provider reads this.
+            respect_pauses: _,
             // `Recovery` reads these.
             standby: _,
             retries: _,
@@ -270,10 +283,8 @@ impl JobSettings {
             stop_grace: _,
             log: _,
         } = file;
-        let mut policy = Policy::of(rules);
-        policy.is_always_listed |= options.is_listed;
-        let all = policy.keys == ConfigKeys::All;
-        let markers = policy.keys != ConfigKeys::None;
+        let kind = options.kind;
+        let all = kind == RunKind::Job && !options.ignores_job_keys;
         let spec = match (options.once.clone(), once) {
             (None, Some(setting)) if all => {
                 let parsed = if *once_is_key { OnceSpec::key(&setting.value) } else { setting.value.parse() };
@@ -287,12 +298,12 @@ impl JobSettings {
                 (Some(zone), _) => (zone, None),
                 (None, Some(setting)) => (
                     setting.value.parse().map_err(|error| InvalidSetting::of(setting, error))?,
-                    policy.had_default_zone.then_some(default_zone),
+                    (kind == RunKind::Lock).then_some(default_zone),
                 ),
                 (None, None) => (default_zone, None),
             };
-            let after = options.once_after.or(value(once_after, markers)).unwrap_or(OnceAfter::Success);
-            let keep = options.once_keep.or(value(once_keep, markers));
+            let after = options.once_after.or(value(once_after, all)).unwrap_or(OnceAfter::Success);
+            let keep = options.once_keep.or(value(once_keep, all));
             let tolerance = options.once_tolerance.or(value(once_tolerance, all)).unwrap_or_default();
             Ok(OnceSettings { spec, zone, after, keep, tolerance, old_zone })
         });
@@ -308,7 +319,7 @@ impl JobSettings {
             ));
         }
         let overdue = options.overdue.or(value(overdue, true)).filter(|limit| !limit.is_zero());
-        let has_key = once.as_ref().map(|once| once.spec.is_constant());
+        let has_period = once.as_ref().is_some_and(|once| !once.spec.is_constant());
         let mut recovery = Recovery::resolve(&options, all.then_some(file), once.as_ref())?;
         let mut wait = options.wait.or(value(wait, all));
         if let Some(recovery) = recovery.as_mut().filter(|recovery| !recovery.standby.is_zero()) {
@@ -320,28 +331,29 @@ impl JobSettings {
             recovery.standby = recovery.standby.max(covered).min(MAX_DURATION);
         }
         Ok(Self {
+            kind,
             wait,
             recovery,
             at_least: options.at_least.or(value(at_least, all)).unwrap_or_default(),
             at_most: options.at_most.or(value(at_most, all)).filter(|limit| !limit.is_zero()),
             on_fail: options.on_fail.or(value(on_fail, all)).unwrap_or(OnFail::Hold),
-            respects_pauses: policy.always_obeys_pauses
-                || options.respect_pauses.or(value(respect_pauses, has_key != Some(true))).unwrap_or(false),
-            recording: match has_key {
-                Some(true) if !policy.records_keys => Recording::Off,
-                Some(false) => Recording::List,
-                _ if policy.is_always_listed || overdue.is_some() => Recording::List,
-                _ => Recording::History,
+            respects_pauses: kind != RunKind::Call && !options.ignores_pauses,
+            recording: if kind == RunKind::Call {
+                Recording::Off
+            } else if has_period || options.is_listed || overdue.is_some() {
+                Recording::List
+            } else {
+                Recording::History
             },
             writes_history: !options.no_history.or(value(no_history, true)).unwrap_or(false),
             once,
             overdue,
-            policy,
+            first_try: options.first_try,
+            uses_job_keys: all,
+            is_always_listed: options.is_listed,
             overlaps: false,
-            records_slots: has_key == Some(false),
-            siblings: Vec::new(),
+            records_slots: has_period,
             given_overdue: options.overdue,
-            line: None,
         })
     }
 
@@ -361,11 +373,6 @@ impl JobSettings {
         )
         .code(Code::DATABASE)
         .help("remove after=start; with db, the work already commits at most once"))
-    }
-
-    /// Returns whether a scheduler has started it, or is standing by for it.
-    pub(crate) fn has_scheduler(&self) -> bool {
-        self.policy.role != Role::Caller
     }
 
     /// Returns how long a run that cannot start stays, if the job has a standby.

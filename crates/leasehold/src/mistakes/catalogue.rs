@@ -121,9 +121,6 @@ catalogue! {
          has that provider, both run each job: put prefix=job-lock:default: in the store's URL, and use no namespace. \
          If none has it, end this warning with noOldProvider() on the provider's builder, or with \
          leasehold.shedlock.no-old-provider=true in the Spring Boot starter";
-    /// A function that skips concurrent calls is given a wait.
-    OnlyOneWait = 535, "only-one-wait",
-        "only_one ignores wait, and skips a call at once; use a job to wait for a run in progress";
     /// A reentrant lock is entered again with other options.
     ReentrantOptions = 536, "reentrant-options",
         "the scope already holds [{name}|this lock], so these options are ignored[: {options}]; set them on its first \

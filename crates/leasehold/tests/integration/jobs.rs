@@ -4,6 +4,7 @@ mod alerts;
 mod blocked;
 mod bursts;
 pub(crate) mod db;
+mod endings;
 mod firings;
 mod hangs;
 mod idempotent;
@@ -37,7 +38,6 @@ use std::time::Duration;
 use leasehold::bindings::job::{Description, Options};
 use leasehold::config::{Config, Overrides};
 use leasehold::history::RecordText;
-use leasehold::jobs::Rules;
 use leasehold::jobs::list::{self as job_list, JobStatus};
 use leasehold::{
     Clock, Job, JobOutcome, Leasehold, Ledger as _, LockName, Marker, MarkerKind, MemoryStore, RecordId,
@@ -78,7 +78,7 @@ impl World {
 
     /// Returns a job of the ShedLock provider, which ignores pauses by default.
     fn shedlock_job(&self, name: &str, options: Options) -> Job {
-        Description::new(name.to_owned(), Rules::ShedLock, options).unwrap().job(&self.client)
+        Description::new(name.to_owned(), Options { is_shedlock: true, ..options }).unwrap().job(&self.client)
     }
 
     async fn pause(&self, pattern: &str) {

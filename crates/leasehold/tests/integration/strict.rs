@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold::bindings::job::{Description, Options};
 use leasehold::bindings::mistakes::{Mistake, is_strict};
 use leasehold::bindings::with_variables;
-use leasehold::jobs::Rules;
 use leasehold::{Builder, Code, JobOutcome, Leasehold, blocking};
 
 use crate::support::warnings::Warnings;
@@ -64,14 +62,4 @@ async fn reentrant_acquire_with_ignored_options_is_refused_and_holds_nothing() {
     assert_eq!(error.code(), Mistake::ReentrantOptions.code());
     first.release().await.unwrap();
     assert!(is_free(&client, "x").await);
-}
-
-#[tokio::test]
-async fn only_one_with_a_wait_is_refused() {
-    let client = Leasehold::builder().strict(true).memory();
-    for (wait, expected) in [(secs(5), Some(Mistake::OnlyOneWait.code())), (Duration::ZERO, None)] {
-        let options = Options { wait: Some(wait), ..Options::default() };
-        let job = Description::new("report".to_owned(), Rules::OnlyOne, options).unwrap();
-        assert_eq!(job.begin(&client).await.err().map(|error| error.code()), expected);
-    }
 }

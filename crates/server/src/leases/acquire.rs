@@ -259,6 +259,11 @@ impl Claimant for ClientsClaim<'_> {
         self.leases.warn(&self.request.name, Some(warning));
     }
 
+    /// A repeat of the request has the same claim, which is granted only once.
+    fn can_claim_again(&self) -> bool {
+        false
+    }
+
     async fn supervise<T>(
         &self,
         phase: Phase,

@@ -7,7 +7,7 @@ use leasehold::bindings::detached;
 use leasehold::config::exact;
 use leasehold::jobs::idempotent::stored::{Missing, Replay, Stored, Value};
 use leasehold::jobs::idempotent::{Fingerprint, job_options};
-use leasehold::jobs::{FinishedRun, JobSettings, Rules, RunEnd, Runner, Warning, WorkResult};
+use leasehold::jobs::{FinishedRun, JobSettings, RunEnd, Runner, Warning, WorkResult};
 use leasehold::markers::token_of;
 use leasehold::{Code, Error, LockName, Marker, Owner};
 use leasehold_query::format::host_of;
@@ -63,7 +63,7 @@ impl Leases {
         let request = self.request(name, AcquireOptions { ttl, ..plain }, owner)?;
         let remember = options.remember.map(|text| duration("remember", &text)).transpose()?;
         let job = job_options(has_wait.then_some(request.wait), remember, request.ttl, &file);
-        let settings = JobSettings::resolve(job, &file, Rules::HttpIdempotent).map_err(Error::from)?;
+        let settings = JobSettings::resolve(job, &file).map_err(Error::from)?;
         settings.check().map_err(Error::from)?;
         let fingerprint =
             options.fingerprint.map(|text| Fingerprint::new(request.name.as_str(), text.as_bytes()));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold::bindings::detached;
 use leasehold::history::{Outcome, RecordText, SeenRun, SkipReason};
 use leasehold::jobs::{
-    Cause, FinishedRun, HeldLease, PendingRecord, Phase, Recording, Refusal as JobRefusal, Rules, RunEnd,
+    Cause, FinishedRun, HeldLease, PendingRecord, Phase, Recording, Refusal as JobRefusal, RunEnd, RunKind,
     RunSpec, Runner, SavedAttempt, Skipped, Warning, WorkResult, find_unclaimed,
 };
 use leasehold::{Busy, Error, LockName, Lost, LostReason, Marker, Owner};
@@ -187,8 +187,8 @@ impl Leases {
             return Err(Lost::new(LostReason::StoreForgot).into());
         }
         let saved = handle.job.as_deref().cloned().unwrap_or_default();
-        let rules = if handle.is_idempotent() { Rules::HttpIdempotent } else { Rules::Http };
-        let spec = saved.restore(name, Vec::new(), &self.config.lock(name.as_str()), rules)?;
+        let kind = if handle.is_idempotent() { RunKind::Call } else { RunKind::Job };
+        let spec = saved.restore(name, Vec::new(), &self.config.lock(name.as_str()), kind)?;
         Ok((saved, spec))
     }
 
@@ -222,5 +222,9 @@ impl HeldLease for ClientsLease<'_> {
             return Ok(());
         }
         self.leases.release_claim(self.name, self.handle, cooldown).await
+    }
+
+    fn is_release_repeated(&self) -> bool {
+        true
     }
 }

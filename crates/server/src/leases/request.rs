@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold::bindings::detached::{ClaimId, unsupported};
 use leasehold::bindings::parse_period;
 use leasehold::config::{DEFAULT_TTL, LockSettings, Wait, parse_duration};
-use leasehold::jobs::{JobOptions, JobSettings, Rules, RunSpec, lock_mode};
+use leasehold::jobs::{FirstTry, JobOptions, JobSettings, RunKind, RunSpec, lock_mode};
 use leasehold::markers::OnceSpec;
 use leasehold::{
     BootTime, Code, ConfigError, Error, Leasehold, Lock, LockMode, LockName, Note, Owner, Queueing,
@@ -176,9 +176,10 @@ impl Leases {
             remember: _,
         } = options;
         let client = &self.client;
-        let rules = if job == Some(true) { Rules::HttpJob } else { Rules::Http };
         let optional = |field, text: Option<String>| text.map(|text| duration(field, &text)).transpose();
         let options = JobOptions {
+            kind: if job == Some(true) { RunKind::Job } else { RunKind::Lock },
+            first_try: FirstTry::Never,
             once: parse_once(period, once, once_key)?,
             tz: tz.map(|tz| tz.parse().map_err(|error| Problem::from(error).in_field("tz"))).transpose()?,
             wait: optional("wait", wait)?.map(Wait::For),
@@ -198,7 +199,7 @@ impl Leases {
             }
         }
         let wait = options.wait;
-        let (job, file) = self.job(&name, options, rules)?;
+        let (job, file) = self.job(&name, options)?;
         let settings = job.as_ref().map(RunSpec::settings);
         let wait = settings.map_or(wait, |job| job.standby().map(Wait::For).or(job.wait));
         if let Some(file) = file.as_ref().filter(|_| shared.is_none() && slots.is_none()) {
@@ -271,31 +272,25 @@ impl Leases {
     }
 
     /// Returns the run of a request that is a job, and the configuration of its lock if that applies too.
-    fn job(
-        &self,
-        name: &LockName,
-        options: JobOptions,
-        rules: Rules,
-    ) -> Result<(Option<RunSpec>, Option<LockSettings>)> {
+    fn job(&self, name: &LockName, options: JobOptions) -> Result<(Option<RunSpec>, Option<LockSettings>)> {
         let JobOptions { once, tz, at_least, at_most, overdue, standby, retries, retry_delay, .. } = &options;
-        if tz.is_some() && once.as_ref().map_or(rules != Rules::HttpJob, OnceSpec::is_literal) {
+        let is_job = options.kind == RunKind::Job;
+        if tz.is_some() && once.as_ref().map_or(!is_job, OnceSpec::is_literal) {
             return Err(Problem::invalid("tz needs once or period"));
         }
         let has_times = [at_least, at_most, overdue, standby, retry_delay].into_iter().any(Option::is_some);
-        if rules != Rules::HttpJob && once.is_none() && retries.is_none() && !has_times {
+        if !is_job && once.is_none() && retries.is_none() && !has_times {
             return Ok((None, None));
         }
         let file = self.config.lock(name.as_str());
-        if let Some(also) =
-            file.also.as_ref().filter(|also| rules == Rules::HttpJob && !also.value.is_empty())
-        {
+        if let Some(also) = file.also.as_ref().filter(|also| is_job && !also.value.is_empty()) {
             let what = format!("{name} as a job here: {} gives it further locks", also.origin);
             return Err(Error::from(
                 Unsupported::new(what).help("a request takes one lock; use leasehold run"),
             )
             .into());
         }
-        let mut settings = JobSettings::resolve(options, &file, rules).map_err(Error::from)?;
+        let mut settings = JobSettings::resolve(options, &file).map_err(Error::from)?;
         if let Some(recovery) = &mut settings.recovery {
             recovery.standby = recovery.standby.min(MAX_WAIT);
         }
@@ -307,7 +302,7 @@ impl Leases {
         let spec = RunSpec::new(name.clone(), Vec::new(), settings, self.client.clock().wall_micros());
         // A standby or a retry must see a pause that begins while it waits.
         let spec = if may_stand_by { spec } else { spec.without_reading_pauses() };
-        Ok((Some(spec), (rules == Rules::HttpJob).then_some(file)))
+        Ok((Some(spec), is_job.then_some(file)))
     }
 }
 

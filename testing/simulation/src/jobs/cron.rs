@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime};
 
 use leasehold::config::LockSettings;
 use leasehold::jobs::schedule::{Firing, Firings, Launcher, Progress, ScheduledJob, Scheduler, TryResult};
-use leasehold::jobs::{JobOptions, JobSettings, Requested, Rules, RunSpec};
+use leasehold::jobs::{FirstTry, JobOptions, JobSettings, Requested, RunSpec};
 use leasehold::{JobRun, Lease, Leasehold, LockName};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 use tokio::task::spawn_local;
@@ -173,7 +173,7 @@ impl<C: Command> Line<C> {
     }
 
     fn settings(&self) -> leasehold::Result<JobSettings> {
-        Ok(JobSettings::resolve(self.options.clone(), &LockSettings::default(), Rules::Command)?)
+        Ok(JobSettings::resolve(as_command(self.options.clone()), &LockSettings::default())?)
     }
 
     pub(super) fn job(&self) -> Result<ScheduledJob, Box<dyn Error>> {
@@ -240,4 +240,9 @@ impl<C: Command> Line<C> {
         killed.run_until_cancelled(Host::of(main, HostHandle::default())).await;
         result.try_recv().ok()
     }
+}
+
+/// Adds the option that the command gives every run.
+fn as_command(options: JobOptions) -> JobOptions {
+    JobOptions { first_try: FirstTry::WithoutStandby, ..options }
 }

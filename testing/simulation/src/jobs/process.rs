@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures_util::FutureExt as _;
 use leasehold::bindings::job::{Description, Options};
 use leasehold::config::OnceAfter;
-use leasehold::jobs::{JobOptions, Rules, nested};
+use leasehold::jobs::{FirstTry, JobOptions, nested};
 use leasehold::{Error, Job, JobOutcome, JobRun, Lease, Leasehold, LockName, Owner, Skip};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -71,8 +71,9 @@ impl Program {
 
     fn job(&self, client: &Leasehold) -> leasehold::Result<Job> {
         let line = self.line();
-        let rules = if self.firing.caller == Caller::Command { Rules::Command } else { Rules::All };
-        let job = Description::new(NAME.to_owned(), rules, Options::default())?.job(client);
+        let first_try =
+            if self.firing.caller == Caller::Command { FirstTry::WithoutStandby } else { FirstTry::Always };
+        let job = Description::new(NAME.to_owned(), Options { first_try, ..Options::default() })?.job(client);
         let mut job = self.with_period(job, self.plan.hosts[self.firing.host].zone);
         job = job.tolerance(duration(line.tolerance)).standby(duration(line.standby)).retries(line.retries);
         if line.retries > 0 {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use leasehold::config::LockSettings;
 use leasehold::history::{RecordText, millis};
 use leasehold::jobs::schedule::Firing;
-use leasehold::jobs::{Rules, Runner, SavedAttempt, Started};
+use leasehold::jobs::{RunKind, Runner, SavedAttempt, Started};
 use leasehold::{BootTime, Leasehold, LockName, Owner, Token};
 use serde::{Deserialize, Serialize};
 
@@ -63,8 +63,7 @@ impl KilledRun {
             serde_json::from_str(encoded).ok()?;
         let mut names = names.iter().filter_map(|name| LockName::parse(name).ok());
         let name = names.next()?;
-        let mut spec =
-            saved.restore(&name, names.collect(), &LockSettings::default(), Rules::Command).ok()?;
+        let mut spec = saved.restore(&name, names.collect(), &LockSettings::default(), RunKind::Job).ok()?;
         if let Some(firing) = firing {
             spec = firing.assign(spec);
         }

@@ -8,7 +8,7 @@ use leasehold::config::{
     LockSettings, OnFail, OnInterrupt, OnPaused, OnceAfter, Setting, Wait, parse_duration,
 };
 use leasehold::jobs::schedule::Firing;
-use leasehold::jobs::{JobOptions, JobSettings, Rules};
+use leasehold::jobs::{FirstTry, JobOptions, JobSettings, RunKind};
 use leasehold::markers::OnceSpec;
 use leasehold::{Code, ConfigError, Zone};
 
@@ -153,6 +153,7 @@ impl Options {
             firing,
         } = args;
         let job = JobOptions {
+            kind: RunKind::Job,
             once: once.or(once_key),
             tz: tz.as_deref().map(str::parse).transpose()?,
             once_after,
@@ -163,16 +164,18 @@ impl Options {
             at_most,
             overdue,
             on_fail,
-            respect_pauses: None,
             no_history: no_history.then_some(true),
             standby,
             retries,
             retry_delay,
             excludes_standby,
             is_listed: false,
+            first_try: FirstTry::WithoutStandby,
+            ignores_pauses: false,
+            ignores_job_keys: false,
         };
         let job = firing.iter().try_fold(job, |job, firing| firing.apply_to(job))?;
-        let job = JobSettings::resolve(job, &file, Rules::Command)?;
+        let job = JobSettings::resolve(job, &file)?;
         // A command that a deployment stops has not done its work, and a standby is there to finish it.
         let default_on_interrupt =
             if job.standby().is_some() { OnInterrupt::Fail } else { OnInterrupt::Accept };

@@ -156,10 +156,10 @@ fn covers_the_stores_of_rules_and_never_passes_an_unread_one() {
 fn pause_and_status_name_the_jobs_that_ignore_pauses() {
     use leasehold::JobOutcome;
     use leasehold::bindings::job::{Description, Options};
-    use leasehold::jobs::Rules;
     let env = Fixture::any_store();
     let client = leasehold::blocking::Leasehold::connect(&env.url()).unwrap();
-    let shedlock = Description::new("p:listed".to_owned(), Rules::ShedLock, Options::default()).unwrap();
+    let shedlock =
+        Description::new("p:listed".to_owned(), Options { is_shedlock: true, ..Options::default() }).unwrap();
     let job = leasehold::blocking::Job::from(shedlock.job(&client.clone().into_async()));
     assert!(matches!(job.run(|_| Ok::<_, ()>(())).unwrap(), JobOutcome::Ran(Ok(()))));
     run(&env, "run p:obeys --once daily -- true");

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use leasehold_core::{Code, ConfigError, Result};
 
-use super::{JobOptions, Rules, parse_once, parse_period};
+use super::{JobOptions, parse_period};
 use crate::bindings::lock::Setting;
 use crate::config::Wait;
 use crate::config::period::spring;
+use crate::jobs::{FirstTry, RunKind};
 use crate::markers::OnceSpec;
 
 const DAYS_PER_WEEK: usize = 7;
@@ -33,7 +34,7 @@ pub trait Value {
 
 /// The options of a job, as the caller wrote them.
 #[derive(Debug, Default)]
-#[expect(missing_docs, reason = "the methods of `Job` and `Once` with the same names describe them")]
+#[expect(missing_docs, reason = "the methods of `Job` with the same names describe them")]
 pub struct Options {
     pub period: Option<String>,
     pub key: Option<String>,
@@ -46,12 +47,17 @@ pub struct Options {
     pub at_most: Option<Duration>,
     pub overdue: Option<Duration>,
     pub remember: Option<Duration>,
-    pub respect_pauses: Option<bool>,
     pub standby: Option<Duration>,
     pub retries: Option<u32>,
     pub retry_delay: Option<Duration>,
     /// See [`JobOptions::is_listed`].
     pub is_listed: bool,
+    /// Whether the job has the presets of the ShedLock provider.
+    pub is_shedlock: bool,
+    /// Whether such a job obeys pauses. Every other job does.
+    pub respect_pauses: Option<bool>,
+    /// See [`JobOptions::first_try`].
+    pub first_try: FirstTry,
     /// Whether the work will run in a [`Transaction`](crate::bindings::db::Transaction).
     pub db: bool,
     /// The options of the job's lock.
@@ -79,27 +85,26 @@ impl Options {
             "retries" => self.retries = Some(value.count()?),
             "retry_delay" => self.retry_delay = Some(value.duration()?),
             "is_listed" => self.is_listed = value.flag()?,
+            "shedlock" => self.is_shedlock = value.flag()?,
             "db" => self.db = value.flag()?,
             "ttl" => self.lock.push(Setting::Ttl(value.duration()?)),
-            "max_hold" => self.lock.push(Setting::MaxHold(value.duration()?)),
             "lock_at_least" => self.lock.push(Setting::AtLeast(value.duration()?)),
             "note" => self.lock.push(Setting::Note(value.text()?)),
-            "fair" => self.lock.extend(value.flag()?.then_some(Setting::Fair)),
             _ => return Ok(false),
         }
         Ok(true)
     }
 
-    pub(super) fn parse(&self, rules: Rules) -> Result<JobOptions, ConfigError> {
+    pub(super) fn parse(&self) -> Result<JobOptions, ConfigError> {
         let once = match (&self.period, &self.key) {
             (Some(_), Some(_)) => {
                 return Err(ConfigError::new("a job has a period or a key, not both").code(Code::VALUE));
             }
-            (Some(period), None) if rules == Rules::Once => Some(parse_once(period)?),
             (Some(period), None) => Some(parse_period(period, "daily")?),
             (None, key) => key.as_deref().map(OnceSpec::key).transpose()?,
         };
         Ok(JobOptions {
+            kind: RunKind::Job,
             once,
             tz: self.tz.as_deref().map(str::parse).transpose()?,
             once_after: self.after.as_deref().map(str::parse).transpose()?,
@@ -110,13 +115,15 @@ impl Options {
             at_most: self.at_most,
             overdue: self.overdue,
             on_fail: self.on_fail.as_deref().map(str::parse).transpose()?,
-            respect_pauses: self.respect_pauses,
             no_history: None,
             standby: self.standby,
             retries: self.retries,
             retry_delay: self.retry_delay,
             excludes_standby: None,
             is_listed: self.is_listed,
+            first_try: self.first_try,
+            ignores_pauses: false,
+            ignores_job_keys: false,
         })
     }
 }

@@ -16,8 +16,8 @@ use crate::jobs::facts::lock::LockState;
 use crate::jobs::facts::read::Facts;
 use crate::jobs::facts::statement::RunningWork;
 use crate::jobs::outcome::{AttemptEnd, GiveUp, Refusal};
-use crate::jobs::policy::{FirstTry, Role};
-use crate::jobs::settings::{JobSettings, Recording};
+use crate::jobs::settings::{FirstTry, JobSettings, Recording};
+use crate::jobs::state::Role;
 use crate::markers::Relation;
 
 /// A firing that a scheduler sees less late than this needs no catch-up; see [`Grace`].
@@ -62,20 +62,27 @@ pub(crate) fn next(
     facts: &Facts,
     observations: &Observations,
     settings: &JobSettings,
+    role: Role,
     now: BootTime,
 ) -> Next {
     if matches!(facts.lock, LockState::Enclosing) {
         // The try reports that.
         return Next::Claim(Count::FIRST);
     }
-    let rules = Situation::new(facts, observations, settings, now);
-    let next = rules.if_done().or_else(|| rules.if_passed_over()).unwrap_or_else(|| rules.by_attempts());
-    rules.with_pause(next)
+    let situation = Situation::new(facts, observations, settings, role, now);
+    let next =
+        situation.if_done().or_else(|| situation.if_passed_over()).unwrap_or_else(|| situation.by_attempts());
+    situation.with_pause(next)
 }
 
 /// Returns what a standby does while a holder that it knows still has the lock.
-pub(crate) fn while_blocked(observations: &Observations, settings: &JobSettings, now: BootTime) -> Next {
-    Situation::new(&Facts::default(), observations, settings, now).wait_for_lock()
+pub(crate) fn while_blocked(
+    observations: &Observations,
+    settings: &JobSettings,
+    role: Role,
+    now: BootTime,
+) -> Next {
+    Situation::new(&Facts::default(), observations, settings, role, now).wait_for_lock()
 }
 
 /// Returns until when a run stays although its lock is busy or the store is down. `None` if it ends at once.
@@ -84,9 +91,10 @@ pub(crate) fn while_blocked(observations: &Observations, settings: &JobSettings,
 pub(crate) fn stays_until(
     observations: &Observations,
     settings: &JobSettings,
+    role: Role,
     is_outage: bool,
 ) -> Option<BootTime> {
-    if matches!(settings.policy.role, Role::Try { .. }) {
+    if matches!(role, Role::Try { .. }) {
         return None;
     }
     if let Some(standby) = settings.standby() {
@@ -99,7 +107,7 @@ pub(crate) fn stays_until(
 
 /// Returns whether a run watches its lock before it tries it.
 pub(crate) fn watches(observations: &Observations, settings: &JobSettings) -> bool {
-    let repeats_request = settings.policy.first_try == FirstTry::Never && settings.recovery.is_some();
+    let repeats_request = settings.first_try == FirstTry::Never && settings.recovery.is_some();
     settings.standby().is_some() || observations.previous.is_some() || repeats_request
 }
 
@@ -118,15 +126,13 @@ pub(crate) fn look_interval(observations: &Observations, ttl: Duration) -> Durat
 
 /// Returns whether a run that gives up must warn, because nothing else reports that its work is missing. The list of jobs
 /// shows a failure until other work runs under the same name, and an operator who breaks an attempt knows of it.
-pub(crate) fn warns_of(why: GiveUp, observations: &Observations, settings: &JobSettings) -> bool {
+pub(crate) fn warns_of(why: GiveUp, observations: &Observations, settings: &JobSettings, role: Role) -> bool {
     match why {
-        _ if settings.policy.role == (Role::Try { is_last: false }) => false,
+        _ if role == (Role::Try { is_last: false }) => false,
         GiveUp::NoRetryLeft { .. } => settings.recording != Recording::List || observations.has_newer_run,
         GiveUp::Broken => false,
         // The scheduler has logged its own failure, whose retry does not fit before the next firing.
-        GiveUp::OutOfTime | GiveUp::Superseded if settings.has_scheduler() && observations.has_failed => {
-            false
-        }
+        GiveUp::OutOfTime | GiveUp::Superseded if role.has_scheduler() && observations.has_failed => false,
         GiveUp::NoTakeoverLeft { .. }
         | GiveUp::BlockerBroken
         | GiveUp::Superseded
@@ -159,6 +165,7 @@ struct Situation<'a> {
     facts: &'a Facts,
     observations: &'a Observations,
     settings: &'a JobSettings,
+    role: Role,
     now: BootTime,
     /// The marker of an attempt that has succeeded since this run was requested.
     success: Option<Marker>,
@@ -171,6 +178,7 @@ impl<'a> Situation<'a> {
         facts: &'a Facts,
         observations: &'a Observations,
         settings: &'a JobSettings,
+        role: Role,
         now: BootTime,
     ) -> Self {
         let stored = newest_attempt(facts).map(|stored| Latest {
@@ -189,7 +197,7 @@ impl<'a> Situation<'a> {
         let success =
             latest.take_if(|latest| latest.text.end == Some(AttemptEnd::Succeeded)).filter(is_recent);
         let success = success.and_then(|success| success.stored).map(|stored| stored.marker);
-        Self { facts, observations, settings, now, success, latest }
+        Self { facts, observations, settings, role, now, success, latest }
     }
 
     fn if_done(&self) -> Option<Next> {
@@ -199,7 +207,7 @@ impl<'a> Situation<'a> {
 
     /// The rules that keep a restart, or a further scheduler, from changing what runs.
     fn if_passed_over(&self) -> Option<Next> {
-        if self.settings.policy.role != Role::Scheduler {
+        if self.role != Role::Scheduler {
             return None;
         }
         if self.has_succeeded_unmarked() || self.facts.skips.iter().any(|skip| self.obeys(skip)) {
@@ -285,7 +293,7 @@ impl<'a> Situation<'a> {
         };
         let is_done = matches!(next, Next::Skip(Refusal::Done(_)));
         let skip = Next::Skip(Refusal::Paused { name, pause, is_done });
-        if self.settings.policy.role != Role::Scheduler {
+        if self.role != Role::Scheduler {
             return skip;
         }
         match next {
@@ -375,14 +383,14 @@ impl<'a> Situation<'a> {
     fn is_exempt(&self) -> bool {
         let Observations { standby, previous, first_newest_token, newest_token, watched_holder, .. } =
             self.observations;
-        let always_tries = match self.settings.policy.first_try {
+        let always_tries = match self.settings.first_try {
             FirstTry::Always => true,
             FirstTry::WithoutStandby => self.settings.standby().is_none(),
             FirstTry::Never => false,
         };
         let has_changed = *first_newest_token != Some(*newest_token) || watched_holder.is_some();
         always_tries
-            && !self.settings.has_scheduler()
+            && !self.role.has_scheduler()
             && previous.is_none()
             && !(standby.is_some() && has_changed)
     }

@@ -12,6 +12,7 @@ use crate::config::{OnFail, OnceAfter};
 use crate::history::Outcome;
 use crate::jobs::facts::attempts::StoredAttempt;
 use crate::jobs::facts::read::Facts;
+use crate::jobs::kind::RunKind;
 use crate::jobs::outcome::{AttemptEnd, RunEnd, WorkResult};
 use crate::jobs::settings::JobSettings;
 
@@ -51,15 +52,14 @@ pub(crate) fn settle(run: &RunEnd, settings: &JobSettings) -> FinalWrites {
         (WorkResult::Succeeded, None) => AttemptEnd::Succeeded,
         (WorkResult::Failed | WorkResult::Resigned, None) => AttemptEnd::Failed,
     };
-    let policy = settings.policy;
-    let is_done = run.work == WorkResult::Succeeded && (loss.is_none() || policy.marks_after_loss);
-    let is_ended_by_loss = matches!(run.work, WorkResult::Succeeded | WorkResult::StoppedForLoss);
+    let is_done = run.work == WorkResult::Succeeded && (loss.is_none() || settings.kind == RunKind::Call);
     let marker = match run.work {
         _ if is_done && settings.marks_after(OnceAfter::Success) => MarkerChange::Write,
         // The work of a process that was killed may have begun, whatever is known of it.
         WorkResult::Killed => MarkerChange::Keep,
         _ if run.took.is_none() => MarkerChange::Withdraw,
-        _ if is_done || (is_ended_by_loss && !policy.withdraws_after_loss) => MarkerChange::Keep,
+        // The work has not failed by itself, so it may well have had its effect.
+        WorkResult::Succeeded | WorkResult::StoppedForLoss => MarkerChange::Keep,
         _ if settings.on_fail == OnFail::Release => MarkerChange::Withdraw,
         _ => MarkerChange::Keep,
     };
@@ -68,7 +68,10 @@ pub(crate) fn settle(run: &RunEnd, settings: &JobSettings) -> FinalWrites {
         Some(_) if settings.at_least.is_zero() => run.cooldown,
         Some(took) => run.cooldown.or(Some(settings.cooldown(took, end == AttemptEnd::Succeeded))),
     };
-    let is_expiring = loss == Some(LostReason::Expired) || run.work == WorkResult::StoppedForLoss;
+    let is_expiring = match loss {
+        Some(reason) => reason == LostReason::Expired,
+        None => run.work == WorkResult::StoppedForLoss,
+    };
     FinalWrites { end, marker, cooldown, is_expiring }
 }
 
@@ -81,33 +84,24 @@ pub(crate) fn marker_retry_time(usual: Duration, settings: &JobSettings) -> Dura
 }
 
 /// Returns the loss that a failed release shows. A lease that has merely expired by then was valid during the work.
-pub(crate) fn loss_at_release(error: &Error, settings: &JobSettings) -> Option<Lost> {
+pub(crate) fn loss_at_release(error: &Error) -> Option<Lost> {
     let Error::Lost(lost) = error else { return None };
     let was_ended = matches!(lost.reason, LostReason::StoreForgot | LostReason::Broken);
-    (was_ended && settings.policy.release_shows_loss).then(|| lost.clone())
+    was_ended.then(|| lost.clone())
 }
 
 /// Returns the outcome to record, if any. `lost` may also have been found by the release.
 ///
 /// Once a success `is_marked`, no run repeats it, so its record says so too.
-pub(crate) fn outcome(
-    run: &RunEnd,
-    lost: Option<&Lost>,
-    is_marked: bool,
-    settings: &JobSettings,
-) -> Option<Outcome> {
+pub(crate) fn outcome(run: &RunEnd, lost: Option<&Lost>, is_marked: bool) -> Option<Outcome> {
     let failed = if run.took.is_some() { Outcome::Failed } else { Outcome::NotStarted };
-    let is_lost = lost.is_some();
     Some(match run.work {
         WorkResult::Abandoned => return None,
         _ if run.is_stopped_before_work() => return None,
         WorkResult::AtMost => Outcome::AtMost,
         _ if lost.is_some_and(|lost| lost.reason == LostReason::HeldTooLong) => Outcome::AtMost,
-        WorkResult::Succeeded if is_marked || !is_lost => Outcome::Ok,
+        WorkResult::Succeeded if is_marked || lost.is_none() => Outcome::Ok,
         WorkResult::Succeeded | WorkResult::StoppedForLoss => Outcome::Lost,
-        // The end of a stop's grace lets the lease expire, which is no loss.
-        WorkResult::Stopped if lost.is_some_and(|lost| lost.reason == LostReason::Expired) => failed,
-        _ if is_lost && !settings.policy.failure_outranks_loss => Outcome::Lost,
         WorkResult::Resigned => Outcome::Resigned,
         WorkResult::Failed | WorkResult::Stopped | WorkResult::Killed => failed,
     })

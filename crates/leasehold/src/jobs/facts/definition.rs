@@ -8,7 +8,8 @@ use crate::config::OnceAfter;
 use crate::config::period::{Period, Zone, timestamp};
 use crate::history::{is_dated, millis};
 use crate::jobs::outcome::Warning;
-use crate::jobs::settings::{JobSettings, OnceSettings, StatedLine};
+use crate::jobs::settings::{JobSettings, OnceSettings};
+use crate::jobs::state::{RunState, StatedLine};
 use crate::markers::{OnceSpec, PeriodSlot, Relation};
 
 /// The wall-clock time at which two periods are compared. Any would do, and this one is in 2026.
@@ -72,6 +73,13 @@ pub(crate) struct LineLimit {
     replaced_ms: u64,
 }
 
+/// A run or a scheduler, as the list of jobs needs to know it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ListedRun<'a> {
+    pub(crate) settings: &'a JobSettings,
+    pub(crate) state: &'a RunState,
+}
+
 /// What a run is to the job that the list has under its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Counts {
@@ -84,10 +92,10 @@ pub(crate) enum Counts {
 }
 
 impl Definition {
-    pub(crate) fn of(settings: &JobSettings) -> Self {
+    pub(crate) fn of(ListedRun { settings, state }: ListedRun<'_>) -> Self {
         let once = settings.once.as_ref().filter(|once| !once.spec.is_constant());
         Self {
-            is_scheduled: settings.has_scheduler(),
+            is_scheduled: state.role.has_scheduler(),
             records_slots: settings.records_slots,
             overlaps: settings.overlaps,
             ..Self::new(once, settings.overdue, !settings.respects_pauses)
@@ -129,8 +137,8 @@ impl Definition {
         self.records_slots && self.period.is_some()
     }
 
-    /// Returns what a run with these settings is to this job. Only a scheduler replaces a scheduler's period.
-    pub(crate) fn counts(&self, run: &JobSettings) -> Counts {
+    /// Returns what a run is to this job. Only a scheduler replaces a scheduler's period.
+    pub(crate) fn counts(&self, run: ListedRun<'_>) -> Counts {
         let Some(listed) = self.period.as_ref().filter(|_| self.ignores_other_runs()) else {
             return Counts::Fully;
         };
@@ -139,12 +147,12 @@ impl Definition {
         let spells_out_slot = |once: &OnceSettings| is_dated(&once.spec.period().to_string());
         let counts = match own.period {
             // Of two siblings, the list has one with a limit, because it watches only that one.
-            Some(_) if run.siblings.contains(listed) && (has_limit(self) || !has_limit(&own)) => {
+            Some(_) if run.state.siblings.contains(listed) && (has_limit(self) || !has_limit(&own)) => {
                 return Counts::AsSibling;
             }
             _ if own.is_scheduled => true,
             Some(_) => !self.is_scheduled || own.has_slots_of(self),
-            None => run.policy.is_always_listed || run.once.as_ref().is_some_and(spells_out_slot),
+            None => run.settings.is_always_listed || run.settings.once.as_ref().is_some_and(spells_out_slot),
         };
         if counts { Counts::Fully } else { Counts::Not }
     }
@@ -178,12 +186,15 @@ impl Definition {
     ///
     /// A scheduler states its whole line, so that the list never mixes two. Another place or other firings alone are no
     /// change, because two crontabs that share the job would take turns at stating them.
-    pub(crate) fn after(old: Option<&Self>, settings: &JobSettings) -> Option<Self> {
-        let mut new = old.into_iter().fold(Self::of(settings), Self::over);
-        let Some(line) = &settings.line else {
+    pub(crate) fn after(old: Option<&Self>, run: ListedRun<'_>) -> Option<Self> {
+        let mut new = Self::of(run);
+        if let Some(old) = old {
+            new = new.over(old);
+        }
+        let Some(line) = &run.state.line else {
             return if old.is_some_and(|old| new.repeats(old)) { None } else { Some(new) };
         };
-        new.restate_limit(settings, line, old);
+        new.restate_limit(run.settings, line, old);
         if old.is_some_and(|old| new.repeats(old) && old.has_exact_firings.is_some()) {
             return None;
         }

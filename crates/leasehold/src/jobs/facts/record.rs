@@ -11,13 +11,14 @@ use leasehold_core::{
     RecordKind, Result,
 };
 
-use super::definition::Counts;
+use super::definition::{Counts, ListedRun};
 use super::entry::{self, Entry, Names};
 use super::retry::may_pass;
 use crate::client::Leasehold;
 use crate::client::ledger::AsyncLedger;
 use crate::history::{History, Outcome, RecordText, WINDOW};
 use crate::jobs::settings::{JobSettings, Recording};
+use crate::jobs::state::RunState;
 use crate::markers;
 
 /// Each host raises the overdue warning at most once in this interval.
@@ -122,6 +123,7 @@ pub(crate) struct NewRecord {
     pub(crate) name: Names,
     pub(crate) text: RecordText,
     pub(crate) settings: JobSettings,
+    pub(crate) state: RunState,
     by: String,
     read: ReadPast,
     /// A read that only the first attempt may use.
@@ -134,7 +136,8 @@ impl NewRecord {
     /// Returns `None` if the job records nothing. `ahead` is a read that was started for it.
     pub(crate) fn new(
         client: &Leasehold,
-        (job, settings): (&LockName, &JobSettings),
+        job: &LockName,
+        ListedRun { settings, state }: ListedRun<'_>,
         owner: &Owner,
         text: RecordText,
         ahead: Option<PendingPast>,
@@ -144,11 +147,17 @@ impl NewRecord {
             name: Names::new(client, job)?,
             text,
             settings: settings.clone(),
+            state: state.clone(),
             by: owner.id(),
             read,
             ahead: Arc::new(Mutex::new(ahead)),
             after: Arc::default(),
         }))
+    }
+
+    /// Returns the run that it is about.
+    pub(crate) fn listed_run(&self) -> ListedRun<'_> {
+        ListedRun { settings: &self.settings, state: &self.state }
     }
 
     pub(crate) fn kind(&self) -> RecordKind {
@@ -223,7 +232,7 @@ impl NewRecord {
             return Ok(None);
         }
         let mut known = known?;
-        let facts = known.on_record(&self.settings, &self.text, self.read.clock.wall_micros());
+        let facts = known.on_record(self.listed_run(), &self.text, self.read.clock.wall_micros());
         entry::Write { name: self.name.clone(), by: self.by.clone(), known, facts }
             .run(ledger)
             .await
@@ -236,7 +245,7 @@ impl AsyncLedger<Recorded> for NewRecord {
         Box::pin(async move {
             let Past { records, entry, .. } = self.past(ledger).await?;
             let known = entry.map(|markers| Entry::of(&markers));
-            let is_other = known.as_ref().is_ok_and(|entry| entry.counts(&self.settings) != Counts::Fully);
+            let is_other = known.as_ref().is_ok_and(|entry| entry.counts(self.listed_run()) != Counts::Fully);
             let other_period = (is_other && self.text.slot.is_some()).then_some(true);
             let (history, entry) =
                 join(self.write_history(ledger, records, other_period), self.write_list(ledger, known)).await;

@@ -14,7 +14,6 @@ use crate::config::period::{KEY_FLAG_ADVICE, cron, lookalike};
 use crate::config::{LockSettings, OnFail, OnceAfter, Wait};
 use crate::jobs::forget::forget_run;
 use crate::jobs::outcome::{Ending, Skip};
-use crate::jobs::policy::Rules;
 use crate::jobs::run::job_run::JobRun;
 use crate::jobs::run::started::{FollowUp, Started};
 use crate::jobs::settings::JobOptions;
@@ -39,7 +38,6 @@ pub struct Job {
     /// Without the namespace.
     pub(crate) name: Arc<str>,
     pub(crate) lock: Lock,
-    pub(crate) rules: Rules,
     pub(crate) options: Result<JobOptions, ConfigError>,
     pub(crate) enclosing: Option<Box<Enclosing>>,
     /// Whether its work will run in a transaction with `db`.
@@ -108,7 +106,7 @@ impl Leasehold {
     /// # Ok(()) });
     /// ```
     pub fn job(&self, name: impl AsRef<str>) -> Job {
-        Job::new(self, name.as_ref(), self.lock(name.as_ref()), Rules::All)
+        Job::new(self, name.as_ref())
     }
 }
 
@@ -148,12 +146,11 @@ pub fn parse_period(text: &str, example: &str) -> Result<OnceSpec, ConfigError> 
 
 impl Job {
     /// Creates a job that runs under `lock`, which has the name `name`.
-    pub(crate) fn new(client: &Leasehold, name: &str, lock: Lock, rules: Rules) -> Self {
+    pub(crate) fn new(client: &Leasehold, name: &str) -> Self {
         Self {
             client: client.clone(),
             name: name.into(),
-            lock,
-            rules,
+            lock: client.lock(name),
             options: Ok(JobOptions::default()),
             enclosing: None,
             uses_db: false,
@@ -320,14 +317,22 @@ impl Job {
         work: impl AsyncFnOnce(&JobRun) -> Result<T, E>,
     ) -> Result<JobOutcome<T, E>> {
         let leases = run.leases();
+        // Work that outlasts its lease loses its value, but a failure of its own is still recorded.
+        let mut own_failure = None;
+        let work = work(&run).inspect(|result| {
+            if result.is_err() {
+                own_failure = Some(Ending::of(result));
+            }
+        });
         // A panic may end the process, so its record cannot be left to the background.
-        let worked = AssertUnwindSafe(work_under(&leases, work(&run))).catch_unwind().await;
+        let worked = AssertUnwindSafe(work_under(&leases, work)).catch_unwind().await;
         match worked {
             Ok(Ok(result)) => {
                 Box::pin(run.finish(Ending::of(&result))).await.map(|()| JobOutcome::Ran(result))
             }
             Ok(Err(lost)) => {
-                Err(Box::pin(run.finish(Ending::failed("lost"))).await.err().unwrap_or_else(|| lost.into()))
+                let ending = own_failure.unwrap_or_else(Ending::lost);
+                Err(Box::pin(run.finish(ending)).await.err().unwrap_or_else(|| lost.into()))
             }
             Err(panic) => {
                 drop(Box::pin(run.finish(Ending::failed("panic"))).await);

@@ -10,7 +10,6 @@ use crate::config::LockSettings;
 use crate::config::period::{Zone, timestamp};
 use crate::history::digest;
 use crate::jobs::outcome::Skip;
-use crate::jobs::policy::ConfigKeys;
 use crate::jobs::run::job_run::JobRun;
 use crate::jobs::run::library::begin;
 use crate::jobs::run::requested::Requested;
@@ -34,15 +33,18 @@ impl Job {
         options: JobOptions,
         file: &LockSettings,
     ) -> Result<(LockName, Vec<LockName>, JobSettings)> {
-        let settings = JobSettings::resolve(options, file, self.rules)?;
+        let settings = JobSettings::resolve(options, file)?;
         settings.check()?;
         if self.uses_db {
             settings.check_db()?;
         }
         let name = LockName::parse(&self.name)?;
-        let also =
-            file.also.iter().filter(|_| settings.policy.keys == ConfigKeys::All).flat_map(|also| &also.value);
-        let mut also = also.map(|other| LockName::parse(other)).collect::<Result<Vec<_>, _>>()?;
+        let mut also: Vec<LockName> = Vec::new();
+        if settings.uses_job_keys
+            && let Some(configured) = &file.also
+        {
+            also = configured.value.iter().map(|other| LockName::parse(other)).collect::<Result<_, _>>()?;
+        }
         also.retain(|other| *other != name);
         Ok((name, also, settings))
     }
@@ -62,7 +64,7 @@ impl Job {
     pub(crate) fn primary_lock(&self, spec: &RunSpec, file: &LockSettings) -> Result<Lock> {
         let settings = spec.settings();
         let mut lock = self.lock.clone();
-        if settings.policy.keys == ConfigKeys::All {
+        if settings.uses_job_keys {
             let mode = lock_mode(file)?;
             let needs_exclusion =
                 settings.once.is_some() || !settings.at_least.is_zero() || spec.names().count() > 1;

@@ -11,12 +11,12 @@ use super::vanished::{self, LastRunState};
 use crate::client::Leasehold;
 use crate::config::LockSettings;
 use crate::history::{EndedRun, History, host_of, millis};
-use crate::jobs::facts::definition::{COMPARED_AT, Definition};
+use crate::jobs::facts::definition::{COMPARED_AT, Definition, ListedRun};
 use crate::jobs::facts::entry::{AGE_TOLERANCE, Dated, Entry, Fact, Names, newer};
 use crate::jobs::facts::listing::{self, Stored};
 use crate::jobs::facts::pauses::past::PastPauses;
-use crate::jobs::policy::Rules;
 use crate::jobs::settings::{JobOptions, JobSettings};
+use crate::jobs::state::RunState;
 use crate::markers::{self, PeriodSlot};
 
 /// What a reader knows of a job, besides what the store has under its name.
@@ -209,8 +209,11 @@ fn marks_at_start(file: &LockSettings) -> bool {
 
 /// Returns the definition of a job that has not written one, or `None` if the name is not a job.
 fn infer(history: &History, markers: &[Marker], rule: Option<&LockSettings>, now: u64) -> Option<Definition> {
-    let settings = rule.and_then(|file| JobSettings::resolve(JobOptions::default(), file, Rules::All).ok());
-    let mut definition = settings.as_ref().map(Definition::of).unwrap_or_default();
+    let settings = rule.and_then(|file| JobSettings::resolve(JobOptions::default(), file).ok());
+    let mut definition = match &settings {
+        Some(settings) => Definition::of(ListedRun { settings, state: &RunState::default() }),
+        None => Definition::default(),
+    };
     let slot = markers.first().and_then(|marker| PeriodSlot::like(marker, now));
     if let Some(slot) = slot.filter(|slot| !matches!(slot.period(), crate::Period::Text(_))) {
         definition.period = Some(slot.period().to_string());

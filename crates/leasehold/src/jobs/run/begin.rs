@@ -12,11 +12,12 @@ use super::skipped::{Cause, Skipped};
 use super::standby::Standby;
 use super::start::{self, Findings};
 use super::started::Started;
-use super::writes::{Writes, marker_error};
+use super::writes::Writes;
 use crate::client::Leasehold;
 use crate::config::Wait;
 use crate::engine::shared::marker_check::{Finding, MarkerCheck};
 use crate::jobs::facts::marker::Progress;
+use crate::jobs::kind::RunKind;
 use crate::jobs::outcome::Refusal;
 
 /// The pauses before each look for the start marker of a run that has only just got its lease.
@@ -165,9 +166,8 @@ impl<C: Claimant> Driver<'_, C> {
 
     async fn claim(&mut self) -> Result<Turn<C::Lease>, Cause<C::Stop>> {
         let Self { client, claimant, .. } = *self;
-        let policy = self.standby.spec.settings.policy;
         let mut marker_check = None;
-        if policy.checks_marker_in_queue && self.wait_left().is_some() {
+        if self.wait_left().is_some() {
             marker_check = self.standby.spec.marker_check(client);
         }
         let error = loop {
@@ -189,14 +189,12 @@ impl<C: Claimant> Driver<'_, C> {
         if self.standby.stays_after(client, &error) {
             return Ok(Turn::Watch);
         }
-        let (cause, rereads) = match error {
-            Error::Busy(busy) => (Cause::Busy(busy), policy.rereads_when_busy),
-            Error::TimedOut { waited, busy, .. } => {
-                (Cause::TimedOut { waited, busy }, policy.rereads_after_wait)
-            }
+        let cause = match error {
+            Error::Busy(busy) => Cause::Busy(busy),
+            Error::TimedOut { waited, busy, .. } => Cause::TimedOut { waited, busy },
             error => return Err(Cause::Failed(Phase::Claim, error)),
         };
-        Err(Box::pin(self.recheck(rereads)).await.unwrap_or(cause))
+        Err(Box::pin(self.recheck()).await.unwrap_or(cause))
     }
 
     fn wait_left(&self) -> Option<Wait> {
@@ -212,15 +210,16 @@ impl<C: Claimant> Driver<'_, C> {
         }
     }
 
-    /// Looks for a cause that outranks a busy lock. A run that has read before its claim does so only if it `rereads`.
-    async fn recheck(&mut self, rereads: bool) -> Option<Cause<C::Stop>> {
+    /// Looks for a cause that outranks a busy lock. Of the runs that have read before their claim, only a call does so,
+    /// because the holder may only have been reading the result.
+    async fn recheck(&mut self) -> Option<Cause<C::Stop>> {
         let Self { client, claimant, .. } = *self;
         let spec = &self.standby.spec;
-        let policy = spec.settings.policy;
+        let rereads = spec.settings.kind == RunKind::Call && !spec.lookup_options().is_probe;
         let checked = if spec.settings.overlaps && spec.settings.wait.is_none() {
             // The run that has taken the last place may be for the same period.
             claimant.supervise(Phase::Recheck, await_other_start(client, &mut self.standby)).await
-        } else if !self.reads_before_claim() || (rereads && !spec.lookup_options().is_probe) {
+        } else if !self.reads_before_claim() || rereads {
             claimant.supervise(Phase::Recheck, self.standby.check(client)).await
         } else {
             return None;
@@ -228,9 +227,7 @@ impl<C: Claimant> Driver<'_, C> {
         match checked {
             Ok(refusal) => refusal.map(Cause::Refused),
             Err(Halt::Stop(stop)) => Some(Cause::Stopped(stop)),
-            Err(Halt::Error(error)) if policy.reports_unreadable_pause && is_unreadable(&error) => {
-                Some(Cause::Failed(Phase::Recheck, error))
-            }
+            Err(Halt::Error(error)) if is_unreadable(&error) => Some(Cause::Failed(Phase::Recheck, error)),
             // The work does not run anyway.
             Err(Halt::Error(_)) => None,
         }
@@ -274,14 +271,12 @@ impl<C: Claimant> Driver<'_, C> {
         let is_held = || claimant.check(lease).is_ok();
         let requests = Box::pin(start::start(client, &mut self.standby, writes, &is_held));
         let started = claimant.supervise(Phase::Confirm, requests).await;
-        let spec = &self.standby.spec;
         let is_unmarked = writes.marker.progress() == Progress::Failed;
         match started {
             Ok(ControlFlow::Continue(findings)) => Ok(findings),
             Ok(ControlFlow::Break(refusal)) => Err(Cause::Refused(refusal)),
-            Err(Halt::Error(error)) if is_unmarked && spec.settings.policy.explains_unmarked_start => {
-                let error = marker_error(client, spec, error, claimant.check(lease).err());
-                Err(Cause::Failed(Phase::Confirm, error))
+            Err(Halt::Error(error)) if is_unmarked => {
+                Err(Cause::Failed(Phase::Confirm, claimant.explain_unmarked_start(lease, error)))
             }
             Err(halt) => Err(Cause::of(Phase::Confirm, halt)),
         }
@@ -330,7 +325,7 @@ impl<C: Claimant> Driver<'_, C> {
 
     /// A second loss is no accident: `max_hold` may be too short, or renewals fail.
     fn may_claim_again(&self) -> bool {
-        self.standby.spec.settings.policy.claims_again_after_loss && !self.has_lost_lease
+        self.claimant.can_claim_again() && !self.has_lost_lease
     }
 }
 

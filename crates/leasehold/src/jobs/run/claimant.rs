@@ -46,6 +46,16 @@ pub trait Claimant {
     /// Shows a warning.
     fn warn(&self, warning: Warning);
 
+    /// Returns whether it can claim once more if its lease ends between the start and the work.
+    fn can_claim_again(&self) -> bool {
+        true
+    }
+
+    /// Returns the error to report if the marker of a start could not be written under this lease.
+    fn explain_unmarked_start(&self, _lease: &Self::Lease, error: Error) -> Error {
+        error
+    }
+
     /// Awaits the requests of a phase other than the claim. The front end may limit or interrupt them.
     fn supervise<T>(
         &self,

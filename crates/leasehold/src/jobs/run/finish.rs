@@ -17,7 +17,6 @@ use crate::jobs::facts::marker::Progress;
 use crate::jobs::facts::result::Stored;
 use crate::jobs::facts::retry::{RetryBudget, is_full};
 use crate::jobs::outcome::{AttemptEnd, Committed, RunEnd, Warning};
-use crate::jobs::policy::IfUnmarked;
 use crate::markers::{self, SlotMarker, Transaction};
 
 /// What the record of a success says if an earlier run has done the work, and has left only its row.
@@ -36,6 +35,17 @@ pub trait HeldLease {
 
     /// Gives it up without waiting for the store.
     fn abandon(&self) {}
+
+    /// Returns whether its release goes on after [`abandon`](Self::abandon). A process that is about to exit cannot do that.
+    fn can_release_in_background(&self) -> bool {
+        false
+    }
+
+    /// Returns whether its holder repeats a release that fails, as a client of the service does. The lease then stays held if
+    /// the success cannot be marked, and a lease that is gone may have been released by an earlier request.
+    fn is_release_repeated(&self) -> bool {
+        false
+    }
 
     /// Returns whether the run has been told to stop. It then retries its marker for no longer than any other write.
     fn is_stopping(&self) -> bool {
@@ -141,13 +151,14 @@ impl<L: HeldLease> Finishing<'_, L> {
             unstored_loss: None,
             follow_up: run.follow_up(),
         };
-        let awaits_release = match (&finished.marked, spec.settings.policy.if_unmarked) {
-            (Err(_), IfUnmarked::Keep) => return finished,
-            (Err(_), IfUnmarked::ReleaseInBackground) => false,
-            (Err(_), IfUnmarked::Release) | (Ok(_), _) => !final_writes.is_expiring,
-        };
+        let is_unmarked = finished.marked.is_err();
+        if is_unmarked && lease.is_release_repeated() {
+            return finished;
+        }
+        // The caller gets its error without waiting for a store that is down.
+        let is_abandoned = final_writes.is_expiring || (is_unmarked && lease.can_release_in_background());
         let mut past = None;
-        if awaits_release {
+        if !is_abandoned {
             let note = if end.cooldown.is_some() { String::new() } else { spec.settings.cooldown_note() };
             let release = lease.release_with(final_writes.cooldown.map(|cooldown| (cooldown, note)));
             let read_ahead = async { past = record::read_ahead(client, spec) };
@@ -158,11 +169,11 @@ impl<L: HeldLease> Finishing<'_, L> {
         lease.abandon();
         finished.lost = match (&end.lease, &finished.released) {
             (Err(lost), _) => Some(lost.clone()),
-            (Ok(()), Some(Err(error))) => settle::loss_at_release(error, &spec.settings),
+            (Ok(()), Some(Err(error))) if !lease.is_release_repeated() => settle::loss_at_release(error),
             (Ok(()), _) => None,
         };
         let is_marked = matches!(finished.marked, Ok(true));
-        let mut text = record::text_of_end(spec, end, finished.lost.as_ref(), is_marked);
+        let mut text = record::text_of_end(end, finished.lost.as_ref(), is_marked);
         if let Some(text) = &mut text
             && self.committed.is_some_and(|committed| committed.recovered_for.is_some())
         {

@@ -17,7 +17,7 @@ use crate::client::Leasehold;
 use crate::engine::thread::shutdown;
 use crate::history::RecordText;
 use crate::jobs::outcome::{Commit, Ending, Remembered};
-use crate::lease::Lease;
+use crate::lease::{Lease, check_all};
 use crate::primitives::run::first_lost;
 
 /// Maximum size of a remembered result, in bytes. Larger results belong in a database.
@@ -41,6 +41,8 @@ pub struct JobRun {
 struct Notes {
     remembered: Option<String>,
     failure_reason: Option<String>,
+    /// Whether [`JobRun::check`] has told the work that a lease is lost.
+    has_reported_loss: bool,
 }
 
 impl JobRun {
@@ -167,7 +169,11 @@ impl JobRun {
     ///
     /// Same as [`Lease::check`].
     pub fn check(&self) -> Result<Token, Lost> {
-        self.leases.iter().try_for_each(|lease| lease.check().map(drop)).map(|()| self.token())
+        if let Err(lost) = check_all(&self.leases) {
+            self.notes().has_reported_loss = true;
+            return Err(lost);
+        }
+        Ok(self.token())
     }
 
     fn notes(&self) -> MutexGuard<'_, Notes> {
@@ -229,13 +235,14 @@ impl JobRun {
     /// Writes or withdraws the marker, releases the leases and records the run. Fails if a lease was lost, or if a
     /// success could not be marked. `only_one` and ShedLock also fail as the release does.
     pub(crate) async fn finish(mut self, mut ending: Ending) -> Result<()> {
-        let lease = self.check().map(drop);
+        let lease = check_all(&self.leases);
         if lease.is_err() && self.interrupted.is_cancelled() {
             ending = Ending { is_stopped: true, ..Ending::failed(RecordText::STOPPED) };
         }
-        let Notes { remembered, failure_reason } = self.notes().clone();
+        let Notes { remembered, failure_reason, has_reported_loss } = self.notes().clone();
+        ending.is_due_to_loss |= has_reported_loss;
         if let Some(failure) = ending.failure {
-            let is_shutdown = ending.is_stopped && self.spec().settings.has_scheduler();
+            let is_shutdown = ending.is_stopped && self.spec().state.role.has_scheduler();
             let usual = if is_shutdown { RecordText::STOPPED.to_owned() } else { failure };
             ending.failure = Some(failure_reason.unwrap_or(usual));
         }
@@ -246,11 +253,11 @@ impl JobRun {
 
     /// Finishes a run with `db`, which has succeeded if its transaction has committed. `failure` is the reason to record if
     /// it has not. A lost lease is no error here, because the transaction has reported any that mattered.
-    pub(crate) async fn finish_with_transaction(self, failure: Option<String>) {
+    pub(crate) async fn finish_with_transaction(self, ending: Ending) {
         if self.commit().get().is_none() {
             self.commit().note(Commit::Pending);
         }
-        drop(self.finish(Ending { failure, ..Ending::default() }).await);
+        drop(self.finish(ending).await);
     }
 }
 

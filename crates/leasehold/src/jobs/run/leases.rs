@@ -162,6 +162,10 @@ impl HeldLease for OwnLeases {
         drop(self.take());
     }
 
+    fn can_release_in_background(&self) -> bool {
+        true
+    }
+
     fn is_stopping(&self) -> bool {
         self.stop.is_cancelled()
     }
@@ -178,6 +182,10 @@ impl HeldLease for DroppedLeases {
 
     fn abandon(&self) {
         drop(self.0.lock().ignore_poison().take());
+    }
+
+    fn can_release_in_background(&self) -> bool {
+        true
     }
 
     fn is_stopping(&self) -> bool {

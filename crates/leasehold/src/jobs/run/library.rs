@@ -15,6 +15,7 @@ use super::requested::Requested;
 use super::running::{Running, warn, write_record};
 use super::skipped::{Cause, Skipped};
 use super::spec::{RunSpec, Runner};
+use super::writes::marker_error;
 use crate::client::Leasehold;
 use crate::history::{Outcome, RecordText, SeenRun, SkipReason, millis};
 use crate::jobs::facts::pauses;
@@ -144,6 +145,10 @@ impl Claimant for LockClaimant<'_> {
 
     fn warn(&self, warning: Warning) {
         warn(self.spec.name(), Some(warning));
+    }
+
+    fn explain_unmarked_start(&self, leases: &Vec<Lease>, error: Error) -> Error {
+        marker_error(self.client, self.spec, error, self.check(leases).err())
     }
 }
 

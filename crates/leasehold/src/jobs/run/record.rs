@@ -14,15 +14,15 @@ use crate::jobs::decide::skew::Skew;
 use crate::jobs::decide::timetable::Timetable;
 use crate::jobs::decide::{overdue, settle};
 use crate::jobs::facts::attempts::Count;
-use crate::jobs::facts::definition::Counts;
+use crate::jobs::facts::definition::{Counts, ListedRun};
 use crate::jobs::facts::entry::{self, Entry};
 use crate::jobs::facts::pauses;
 use crate::jobs::facts::pauses::past::{Excuses, PastPauses};
 use crate::jobs::facts::record::{NewRecord, PendingPast, ReadPast, Recorded};
 use crate::jobs::facts::triggers::{self, Source, TriggerResult};
 use crate::jobs::outcome::{AttemptEnd, Overdue, RunEnd, Warning};
-use crate::jobs::policy::Role;
 use crate::jobs::settings::Recording;
+use crate::jobs::state::Role;
 
 /// How long after the next firing a skip is kept at most, for a scheduler whose clock is behind.
 const SKIP_MARGIN: Duration = Duration::from_secs(600);
@@ -74,13 +74,8 @@ pub(super) struct Circumstances {
 }
 
 /// Returns the text for a run that has ended, if it gets a record. `lost` may also have been found by the release.
-pub(super) fn text_of_end(
-    spec: &RunSpec,
-    end: &RunEnd,
-    lost: Option<&Lost>,
-    is_marked: bool,
-) -> Option<RecordText> {
-    let outcome = settle::outcome(end, lost, is_marked, &spec.settings)?;
+pub(super) fn text_of_end(end: &RunEnd, lost: Option<&Lost>, is_marked: bool) -> Option<RecordText> {
+    let outcome = settle::outcome(end, lost, is_marked)?;
     let error = match outcome {
         Outcome::Ok if lost.is_some() => Some(LOST_AT_THE_END.to_owned()),
         Outcome::AtMost if lost.is_some() => None,
@@ -104,7 +99,7 @@ pub(super) fn of_own_run(
     if is_skip && spec.is_provisional() {
         return PendingRecord::default();
     }
-    let is_only_try = spec.settings.policy.role == Role::OnlyTry;
+    let is_only_try = spec.state.role == Role::OnlyTry;
     let mut skip = None;
     // Nothing else shows a scheduler that starts later that a job without attempts has had its try.
     if is_only_try && !text.is_success() && text.reason != Some(SkipReason::Done) && !was_stopped {
@@ -142,7 +137,8 @@ pub(super) fn of_any_run(
         error: text.error.as_deref().map(RecordText::short_error),
         ..text
     };
-    let Some(record) = NewRecord::new(client, (spec.name(), settings), owner, text, past).transpose() else {
+    let run = ListedRun { settings, state: &spec.state };
+    let Some(record) = NewRecord::new(client, spec.name(), run, owner, text, past).transpose() else {
         return PendingRecord::default();
     };
     let client = client.clone();
@@ -234,12 +230,12 @@ async fn write(client: &Leasehold, record: &NewRecord) -> Result<Vec<Warning>> {
     }
     let mut warnings = Vec::new();
     if let Some(entry) = &entry {
-        let counts = entry.counts(&record.settings);
+        let counts = entry.counts(record.listed_run());
         if counts != Counts::AsSibling {
             history = entry.own_history(history);
         }
         entry.complete(&mut history);
-        let is_by_hand = is_run && counts == Counts::Not && !record.settings.policy.is_for_earlier_firing;
+        let is_by_hand = is_run && counts == Counts::Not && !record.state.is_for_earlier_firing;
         warnings.extend(undone_period(client, entry, &history).filter(|_| is_by_hand));
     }
     if let Some(limit) = record.settings.overdue
@@ -272,7 +268,7 @@ async fn is_overdue(
 ) -> bool {
     let now = client.clock().wall_micros();
     let settings = &record.settings;
-    let listed = entry.filter(|entry| entry.counts(settings) == Counts::Fully);
+    let listed = entry.filter(|entry| entry.counts(record.listed_run()) == Counts::Fully);
     let skew = listed.map(|entry| Skew::of_success(entry, history, now)).unwrap_or_default();
     let listed = listed.and_then(|entry| entry.definition.as_ref());
     let timetable = settings.once.clone().map(|once| Timetable::new(once, listed));

@@ -20,8 +20,8 @@ use crate::client::Leasehold;
 use crate::history::{RecordText, millis, utc};
 use crate::jobs::decide::settle::MarkerChange;
 use crate::jobs::facts::{marker, replace};
+use crate::jobs::kind::RunKind;
 use crate::jobs::outcome::{Commit, Committed, Ending, RunEnd, Warning, WorkResult};
-use crate::jobs::policy::FailedRelease;
 use crate::lease::Lease;
 use crate::primitives::run::first_lost;
 
@@ -90,7 +90,7 @@ impl Running {
             Some(Commit::Pending) if ending.failure.is_none() => {
                 (WorkResult::Failed, Some("its transaction was rolled back".to_owned()))
             }
-            Some(Commit::Pending) | None => (ending.work(), ending.failure),
+            Some(Commit::Pending) | None => (ending.work(&held), ending.failure),
         };
         let end = RunEnd { lease: held, cooldown: ending.cooldown, remembered, ..self.end(work, error) };
         EndAndCommit { end, committed: None }
@@ -151,7 +151,7 @@ impl Running {
     }
 
     async fn record_at_limit(self, end: RunEnd) {
-        let text = record::text_of_end(self.started.spec(), &end, None, false);
+        let text = record::text_of_end(&end, None, false);
         write_record(self.name(), self.started.record(&self.client, text, None)).await;
     }
 
@@ -245,10 +245,10 @@ impl Running {
         self.warn_if_final();
         held?;
         marked?;
-        match (released, lost, spec.settings.policy.failed_release) {
-            (Some(Err(error)), _, FailedRelease::Fail) => Err(error),
-            (_, Some(lost), FailedRelease::FailIfLost) => Err(lost.into()),
-            (Some(Err(error)), ..) => {
+        match (released, lost) {
+            // The caller of a call gets its result, as every later one will.
+            (_, Some(lost)) if spec.settings.kind != RunKind::Call => Err(lost.into()),
+            (Some(Err(error)), _) => {
                 tracing::warn!(target: "leasehold::once", %name, %error, "the work is done, but its lease could not be released");
                 Ok(())
             }

@@ -18,9 +18,9 @@ use crate::history::{RecordText, micros, millis};
 use crate::jobs::decide::settle;
 use crate::jobs::facts::attempts::Count;
 use crate::jobs::facts::lock::LockState;
+use crate::jobs::kind::RunKind;
 use crate::jobs::outcome::{RunEnd, WorkResult};
-use crate::jobs::policy::Rules;
-use crate::jobs::settings::{JobOptions, JobSettings};
+use crate::jobs::settings::{FirstTry, JobOptions, JobSettings};
 use crate::markers::OnceSpec;
 
 /// What finishing a run needs. Older versions read the first four keys, and ignore the others.
@@ -82,7 +82,7 @@ impl SavedAttempt {
         name: &LockName,
         also: Vec<LockName>,
         file: &LockSettings,
-        rules: Rules,
+        kind: RunKind,
     ) -> Result<RunSpec> {
         let duration = |ms: Option<u64>| ms.map(Duration::from_millis);
         let once =
@@ -91,6 +91,7 @@ impl SavedAttempt {
         // An older version's handle names a zone only if its request did.
         let default_zone = once.as_ref().map(|spec| spec.period().default_zone());
         let options = JobOptions {
+            kind,
             once,
             tz: self.tz.as_deref().map(str::parse).transpose()?.or(default_zone),
             once_after: Some(self.after.as_deref().map_or(Ok(OnceAfter::Success), str::parse)?),
@@ -101,15 +102,18 @@ impl SavedAttempt {
             overdue: duration(self.overdue_ms),
             on_fail: self.on_fail.as_deref().map(str::parse).transpose()?,
             wait: None,
-            respect_pauses: None,
             no_history: self.no_history,
             standby: duration(self.standby_ms),
             retries: self.retries,
             retry_delay: duration(self.retry_delay_ms),
             excludes_standby: None,
             is_listed: false,
+            first_try: FirstTry::Never,
+            ignores_pauses: false,
+            // The configuration may have changed since the run began.
+            ignores_job_keys: true,
         };
-        let mut settings = JobSettings::resolve(options, file, rules)?;
+        let mut settings = JobSettings::resolve(options, file)?;
         if let Some(once) = &mut settings.once {
             once.old_zone = self.old_tz.as_deref().map(str::parse).transpose()?;
         }
@@ -171,12 +175,13 @@ impl SavedAttempt {
             respects_pauses: _,
             recording: _,
             writes_history,
-            policy: _,
+            kind: _,
+            first_try: _,
+            uses_job_keys: _,
+            is_always_listed: _,
             overlaps: _,
             records_slots: _,
-            siblings: _,
             given_overdue: _,
-            line: _,
         } = &spec.settings;
         let once = once.as_ref();
         let unless_zero = |time: Duration| Some(millis(time)).filter(|ms| *ms > 0);

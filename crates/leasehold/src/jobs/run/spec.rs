@@ -14,13 +14,14 @@ use crate::config::{OnceAfter, Variables};
 use crate::engine::shared::marker_check::MarkerCheck;
 use crate::history::{micros, utc};
 use crate::jobs::facts::attempts::{Count, Series};
+use crate::jobs::facts::definition::ListedRun;
 use crate::jobs::facts::retry::{RetryBudget, RetryListener};
 use crate::jobs::facts::statement::RunningWork;
 use crate::jobs::facts::target::Target;
 use crate::jobs::facts::triggers::{self, Trigger};
 use crate::jobs::outcome::{Committed, GiveUp, Remedy};
-use crate::jobs::policy::Role;
-use crate::jobs::settings::{JobSettings, Recording, StatedLine};
+use crate::jobs::settings::{JobSettings, Recording};
+use crate::jobs::state::{Role, RunState, StatedLine};
 use crate::lease::outer::OuterLease;
 use crate::markers::{FixedSlot, PeriodSlot, SlotMarker, Stamp};
 
@@ -61,11 +62,12 @@ impl Runner {
     }
 }
 
-/// The locks, the slot and the settings of a run. It makes no request, and the run does not change it.
+/// The locks, the slot, the settings and the role of a run. It makes no request, and the run does not change it.
 #[derive(Clone)]
 pub struct RunSpec {
     pub(super) target: Target,
     pub(super) settings: JobSettings,
+    pub(super) state: RunState,
     /// When it was requested, in wall-clock microseconds.
     pub(super) requested_at: u64,
     /// How long a marker of its slot lasts.
@@ -112,6 +114,7 @@ impl RunSpec {
             requested_at,
             reads_pauses: settings.respects_pauses,
             settings,
+            state: RunState::default(),
             callers_host: None,
             enclosed: None,
             next_start: None,
@@ -149,9 +152,7 @@ impl RunSpec {
     pub(crate) fn assigned(mut self, assignment: Assignment) -> Self {
         let Assignment { role, slot, siblings, line, next_start, next_start_at, next_at, trigger } =
             assignment;
-        self.settings.policy.role = role;
-        self.settings.siblings = siblings;
-        self.settings.line = line;
+        self.state = RunState { role, is_for_earlier_firing: false, siblings, line };
         self.next_start = next_start;
         self.next_start_at = next_start_at;
         self.next_firing_at = next_at;
@@ -171,7 +172,7 @@ impl RunSpec {
             // No later firing ends a request, so its success must be known for as long as it may be taken over.
             self.marker_lifetime = self.marker_lifetime.max(triggers::LIFETIME);
         }
-        self.settings.policy.is_for_earlier_firing = trigger.is_earlier;
+        self.state.is_for_earlier_firing = trigger.is_earlier;
         if let Some(name) = trigger.marker_name() {
             self.target.marker_name = name;
         }
@@ -199,7 +200,7 @@ impl RunSpec {
             listed_as.once = None;
         }
         listed_as.respects_pauses = true;
-        listed_as.policy.is_always_listed = true;
+        listed_as.is_always_listed = true;
         listed_as.records_slots = outer.slot.is_some();
         let is_recorded = self.settings.recording != Recording::Off;
         let listed_as = Some(listed_as).filter(|job| job.recording == Recording::List);
@@ -225,7 +226,7 @@ impl RunSpec {
         if earlier.slot()?.key() == self.slot()?.key() {
             return None;
         }
-        Some(Self { reads_pauses: self.reads_pauses, ..earlier })
+        Some(Self { state: self.state.clone(), reads_pauses: self.reads_pauses, ..earlier })
     }
 
     /// Returns the job's name, without its namespace.
@@ -255,17 +256,17 @@ impl RunSpec {
 
     /// Returns whether a scheduler stands by for this run, which therefore never waits.
     pub fn is_scheduled(&self) -> bool {
-        matches!(self.settings.policy.role, Role::Try { .. })
+        matches!(self.state.role, Role::Try { .. })
     }
 
     /// Returns the time of its firing as a record has it, if a scheduler has started the run.
     pub(super) fn firing_at(&self) -> Option<String> {
-        if self.settings.has_scheduler() { utc(self.requested_at) } else { None }
+        if self.state.role.has_scheduler() { utc(self.requested_at) } else { None }
     }
 
     /// Returns whether a skip says nothing about the work, because a scheduler goes on standing by.
     pub fn is_provisional(&self) -> bool {
-        self.settings.policy.role == Role::Try { is_last: false }
+        self.state.role == Role::Try { is_last: false }
     }
 
     /// Returns the id of its request, if that runs a firing whether it is done or not.
@@ -282,15 +283,17 @@ impl RunSpec {
         self.row_lookup.as_ref()?.row()
     }
 
-    /// Returns the settings with which it joins the list of jobs at its start, if it does.
-    pub(super) fn listed_as(&self) -> Option<&JobSettings> {
-        match &self.enclosed {
-            Some(enclosed) => enclosed.listed_as.as_ref(),
-            None => Some(&self.settings).filter(|job| job.recording == Recording::List),
-        }
+    /// Returns the run as it joins the list of jobs at its start, if it does.
+    pub(super) fn listed_as(&self) -> Option<ListedRun<'_>> {
+        let settings = match &self.enclosed {
+            Some(enclosed) => enclosed.listed_as.as_ref()?,
+            None if self.settings.recording == Recording::List => &self.settings,
+            None => return None,
+        };
+        Some(ListedRun { settings, state: &self.state })
     }
 
-    /// Returns whether it tells other runs its slot. Work that has a lock of its own, as with `once(key)`, need not.
+    /// Returns whether it tells other runs its slot. Work that has a lock of its own, as an idempotent call does, need not.
     pub(super) fn states_work(&self) -> bool {
         let is_recorded = self.enclosed.as_ref().is_some_and(|enclosed| enclosed.is_recorded);
         self.slot().is_some() && (is_recorded || self.settings.recording != Recording::Off)
@@ -303,7 +306,7 @@ impl RunSpec {
             && !self.reads_pauses
             && settings.recovery.is_none()
             && settings.recording == Recording::Off
-            && settings.policy.role == Role::Caller
+            && self.state.role == Role::Caller
     }
 
     fn has_one_marker(&self) -> bool {
@@ -417,7 +420,7 @@ impl RunSpec {
             by: runner.owner.id(),
             token: runner.token,
             is_from_start: self.settings.marks_after(OnceAfter::Start),
-            is_backfill: self.settings.policy.is_for_earlier_firing,
+            is_backfill: self.state.is_for_earlier_firing,
             remembered,
             row: committed.and_then(|committed| committed.row.clone()),
             is_row_forever: self.lifetime_of_row(committed) > self.lifetime_of_marker(committed),

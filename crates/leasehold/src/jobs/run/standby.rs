@@ -20,7 +20,7 @@ use crate::jobs::facts::lock::LockState;
 use crate::jobs::facts::read::{Facts, Scope};
 use crate::jobs::facts::schedules::OwnSchedules;
 use crate::jobs::outcome::{GiveUp, Refusal};
-use crate::jobs::policy::Role;
+use crate::jobs::state::Role;
 use crate::lease::outer;
 
 /// The first interval between two looks. It doubles up to [`next::look_interval`], so a short job keeps nobody for long.
@@ -111,7 +111,7 @@ impl Standby {
         let is_outage = matches!(error, Error::Store(_));
         let observations = &mut self.observations;
         observations.is_in_outage |= is_outage;
-        let until = next::stays_until(observations, &self.spec.settings, is_outage);
+        let until = next::stays_until(observations, &self.spec.settings, self.spec.state.role, is_outage);
         is_passing && until.is_some_and(|until| client.clock().now() < until)
     }
 
@@ -171,7 +171,7 @@ impl Standby {
         let clock = client.clock();
         let since_request = Duration::from_micros(clock.wall_micros().saturating_sub(self.spec.requested_at));
         let before_standby = since_request.saturating_sub(clock.now().since(since));
-        let after_firing = if self.spec.settings.has_scheduler() { before_standby } else { Duration::ZERO };
+        let after_firing = if self.spec.state.role.has_scheduler() { before_standby } else { Duration::ZERO };
         self.observations.standby = Some(Watching { since, ttl, after_firing });
     }
 
@@ -193,7 +193,7 @@ impl Standby {
             wake_at = Some(match looked {
                 // A retry without a standby watches nobody.
                 Ok(Next::Wait(time))
-                    if self.spec.settings.standby().is_none() && !self.spec.settings.has_scheduler() =>
+                    if self.spec.settings.standby().is_none() && !self.spec.state.role.has_scheduler() =>
                 {
                     time.max(clock.now().after(MIN_INTERVAL))
                 }
@@ -211,7 +211,7 @@ impl Standby {
 
     /// Reads the lock and the facts, and decides.
     pub(crate) async fn look(&mut self, client: &Leasehold, ttl: Duration) -> Result<Next> {
-        let is_scheduler = self.spec.settings.policy.role == Role::Scheduler;
+        let is_scheduler = self.spec.state.role == Role::Scheduler;
         let _turn = if is_scheduler { client.client.schedulers.turn().await } else { None };
         let asked = client.clock().now();
         let lock = LockState::read(client, &self.spec.target).await?;
@@ -223,7 +223,7 @@ impl Standby {
         let is_fresh = observations.marker.last_read.is_some_and(|last| now.since(last) < interval);
         if is_known && is_fresh && self.spec.settings.standby().is_some() {
             observations.blocked_at = Some(now);
-            return Ok(next::while_blocked(observations, &self.spec.settings, now));
+            return Ok(next::while_blocked(observations, &self.spec.settings, self.spec.state.role, now));
         }
         let facts = self.read(client, lock).await?;
         Ok(self.decide(client, &facts))
@@ -232,7 +232,7 @@ impl Standby {
     /// Reads the facts. Once the lock is known, they include the other runs of a job that stores attempts.
     pub(super) async fn read(&mut self, client: &Leasehold, lock: LockState) -> Result<Facts> {
         let counts_attempts =
-            self.spec.settings.recovery.is_some() || self.spec.settings.policy.role == Role::Scheduler;
+            self.spec.settings.recovery.is_some() || self.spec.state.role == Role::Scheduler;
         let scope = Scope {
             pauses: self.spec.reads_pauses,
             other_runs: counts_attempts && !matches!(lock, LockState::Unread),
@@ -256,7 +256,7 @@ impl Standby {
     }
 
     pub(super) fn decide(&self, client: &Leasehold, facts: &Facts) -> Next {
-        next::next(facts, &self.observations, &self.spec.settings, client.clock().now())
+        next::next(facts, &self.observations, &self.spec.settings, self.spec.state.role, client.clock().now())
     }
 
     /// Returns why the job must not start, given the marker that its claim has found.
@@ -269,7 +269,7 @@ impl Standby {
 
     /// Returns whether a run that gives up must warn, because nothing else reports that its work is missing.
     pub(crate) fn warns_of(&self, why: GiveUp) -> bool {
-        next::warns_of(why, &self.observations, &self.spec.settings)
+        next::warns_of(why, &self.observations, &self.spec.settings, self.spec.state.role)
     }
 
     pub(super) fn newest_attempt(&self) -> NewestAttempt {
@@ -308,7 +308,8 @@ impl Standby {
         let doublings = observations.looks.saturating_add(errors).saturating_sub(1);
         let time =
             now.after(jitter(FIRST_INTERVAL.saturating_mul(2_u32.saturating_pow(doublings)).min(longest)));
-        let ends = next::stays_until(observations, &self.spec.settings, true).filter(|ends| now < *ends);
+        let ends = next::stays_until(observations, &self.spec.settings, self.spec.state.role, true)
+            .filter(|ends| now < *ends);
         ends.map_or(time, |ends| time.min(ends))
     }
 }

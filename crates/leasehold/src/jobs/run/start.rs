@@ -243,16 +243,16 @@ impl<'a, F: Fn() -> bool> Starting<'a, F> {
     /// Notes the start in the list of jobs, and returns the job's definition if that has changed. The record repeats a
     /// refused registration, and reports its failure.
     async fn list_start(&mut self) -> Result<Option<Definition>> {
-        let (Some(known), Some(settings)) = (self.entry.take(), self.spec.listed_as()) else {
+        let (Some(known), Some(listed)) = (self.entry.take(), self.spec.listed_as()) else {
             return Ok(None);
         };
-        if known.counts(settings) != Counts::Fully {
+        if known.counts(listed) != Counts::Fully {
             if self.spec.enclosed.is_none() {
                 self.write_work_marker().await?;
             }
             return Ok(None);
         }
-        let change = known.new_definition(settings);
+        let change = known.new_definition(listed);
         let Some(write) = self.start_in_list(known)? else { return Ok(None) };
         let write = write.send(self.client);
         if change.is_some() {
@@ -266,13 +266,13 @@ impl<'a, F: Fn() -> bool> Starting<'a, F> {
 
     /// Returns whether the list needs only the fact of this start.
     fn is_listed_as_known(&self, known: &Entry) -> bool {
-        let Some(settings) = self.spec.listed_as() else { return false };
-        known.counts(settings) == Counts::Fully && known.new_definition(settings).is_none()
+        let Some(listed) = self.spec.listed_as() else { return false };
+        known.counts(listed) == Counts::Fully && known.new_definition(listed).is_none()
     }
 
     /// Returns the write that notes the start of a run that counts fully.
     fn start_in_list(&self, known: Entry) -> Result<Option<entry::Write>> {
-        let Some(settings) = self.spec.listed_as() else { return Ok(None) };
+        let Some(listed) = self.spec.listed_as() else { return Ok(None) };
         let owner = &self.writes.runner.owner;
         let run = match &self.spec.enclosed {
             Some(enclosed) => enclosed.outer.clone(),
@@ -285,7 +285,7 @@ impl<'a, F: Fn() -> bool> Starting<'a, F> {
             superseded: self.superseded.as_ref(),
             now: self.client.clock().wall_micros(),
         };
-        let facts = known.on_start(settings, start);
+        let facts = known.on_start(listed, start);
         let name = Names::new(self.client, self.spec.name())?;
         Ok(Some(entry::Write { name, by: owner.id(), known, facts }))
     }

@@ -11,13 +11,13 @@ use crate::config::exact;
 use crate::jobs::decide::scheduler::edits;
 use crate::jobs::decide::scheduler::line::{Line, ScheduledJob};
 use crate::jobs::decide::scheduler::waits::{MAX_CLOCK_OFFSET, REGISTER_EVERY};
-use crate::jobs::facts::definition::{Counts, Definition};
+use crate::jobs::facts::definition::{Counts, Definition, ListedRun};
 use crate::jobs::facts::entry::{self, Fact, Names, RetireReason};
 use crate::jobs::facts::requests;
 use crate::jobs::facts::retry::may_pass;
 use crate::jobs::facts::schedules::{self, ClockOffset, EndReason, Schedules};
-use crate::jobs::policy::Role;
-use crate::jobs::settings::{JobSettings, Recording};
+use crate::jobs::settings::Recording;
+use crate::jobs::state::{Role, RunState};
 
 /// Why a scheduler registers its schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,14 +38,14 @@ pub(super) async fn register(
     reason: Reason,
 ) -> Result<()> {
     let job = &line.job;
-    let settings = listed_settings(client, line);
+    let state = scheduler_state(client, line);
     let _turn = client.client.schedulers.turn().await;
     let has_other_schedule = Box::pin(store_schedule(client, line, reason)).await?;
     if reason == Reason::Ended && has_other_schedule {
         // This may be the old version in a rolling deployment, which must not list its period over the new one's.
         return Ok(());
     }
-    match add_to_list(client, job, &settings, reporter, reason).await {
+    match add_to_list(client, job, &state, reporter, reason).await {
         Err(error) if may_pass(&error) => return Err(error),
         // A refusal, as of a full store, must not stop the schedule. The job's next run lists it.
         Ok(()) | Err(_) => {}
@@ -69,25 +69,27 @@ async fn store_schedule(client: &Leasehold, line: &Line, reason: Reason) -> Resu
     Ok(stored.has_other_than(&own))
 }
 
-/// Returns the settings with which a scheduler puts its job into the list.
-fn listed_settings(client: &Leasehold, line: &Line) -> JobSettings {
-    let mut settings = line.job.settings.clone();
-    settings.policy.role = Role::Scheduler;
-    settings.siblings = siblings(client, line).iter().map(|(period, _)| period.to_string()).collect();
-    settings.line = Some(Box::new(line.job.stated()));
-    settings
+/// Returns the state with which a scheduler puts its job into the list.
+fn scheduler_state(client: &Leasehold, line: &Line) -> RunState {
+    RunState {
+        role: Role::Scheduler,
+        is_for_earlier_firing: false,
+        siblings: siblings(client, line).iter().map(|(period, _)| period.to_string()).collect(),
+        line: Some(Box::new(line.job.stated())),
+    }
 }
 
 async fn add_to_list(
     client: &Leasehold,
     job: &ScheduledJob,
-    settings: &JobSettings,
+    state: &RunState,
     reporter: &Reporter,
     reason: Reason,
 ) -> Result<()> {
-    if settings.recording != Recording::List {
+    if job.settings.recording != Recording::List {
         return Ok(());
     }
+    let scheduler = ListedRun { settings: &job.settings, state };
     let known = entry::try_read(client, &job.name).await?;
     let may_be_by_operator = matches!(known.retire_reason, RetireReason::Operator | RetireReason::Unknown);
     if reason == Reason::Ended
@@ -110,11 +112,11 @@ async fn add_to_list(
         // The crontab that the entry names may just have dropped the job.
         let is_inherited = reason == Reason::Ended && listed.crontab != line.crontab;
         (listed.firings != line.firings || has_moved || is_inherited || may_lack_index)
-            && known.counts(settings) == Counts::Fully
+            && known.counts(scheduler) == Counts::Fully
     };
     let listed = known.definition.clone().filter(is_outdated);
     let listed = listed.map(|listed| Definition { other_tz: None, ..listed }.with_line(&line));
-    let Some(mut definition) = known.new_definition(settings).or(listed) else { return Ok(()) };
+    let Some(mut definition) = known.new_definition(scheduler).or(listed) else { return Ok(()) };
     let now = client.clock().wall_micros();
     if reason != Reason::Refresh && edits::counts_from_now(&known, &definition, now) {
         definition.edited_at_ms = Some(now / 1000);

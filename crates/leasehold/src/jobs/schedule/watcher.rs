@@ -14,9 +14,9 @@ use crate::jobs::decide::scheduler::due::Terms;
 use crate::jobs::decide::scheduler::line::Line;
 use crate::jobs::decide::scheduler::step::WatchResult;
 use crate::jobs::outcome::GiveUp;
-use crate::jobs::policy::Role;
 use crate::jobs::run::spec::{Assignment, RunSpec};
 use crate::jobs::run::standby::Standby;
+use crate::jobs::state::Role;
 
 pub(super) struct Watcher {
     standby: Standby,

@@ -7,7 +7,7 @@ use leasehold::bindings::job::Options;
 use leasehold::config::Pattern;
 use leasehold::history::{RecordText, SkipReason};
 use leasehold::jobs::list::{Index, JobState, JobStatus, Storage, read_one};
-use leasehold::jobs::{Begun, JobOptions, JobSettings, Rules, RunSpec, Standby, Warning, pauses};
+use leasehold::jobs::{Begun, JobOptions, JobSettings, RunSpec, Standby, Warning, pauses};
 use leasehold::sim::Sim;
 use leasehold::{Ledger as _, Marker, MarkerKind};
 
@@ -59,7 +59,7 @@ impl World {
     }
 
     fn spec(&self, options: JobOptions) -> RunSpec {
-        let settings = JobSettings::resolve(options, &self.config.lock("a"), Rules::All).unwrap();
+        let settings = JobSettings::resolve(options, &self.config.lock("a")).unwrap();
         RunSpec::new(name("a"), Vec::new(), settings, self.clock.wall_micros())
     }
 

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use leasehold::config::{OnceAfter, Pattern};
 use leasehold::jobs::list::JobState;
 use leasehold::jobs::schedule::{Firing, Firings, Launcher, Progress, ScheduledJob, Scheduler, TryResult};
-use leasehold::jobs::{JobOptions, JobSettings, Rules, pauses};
+use leasehold::jobs::{JobOptions, JobSettings, pauses};
 use leasehold::markers::OnceSpec;
 use leasehold::{JobRun, Op, Zone};
 use tokio::time::sleep;
@@ -226,7 +226,7 @@ fn line(job: &str) -> ScheduledJob {
     ScheduledJob {
         name: name(job),
         also: Vec::new(),
-        settings: JobSettings::resolve(options, &World::new().config.lock(job), Rules::Command).unwrap(),
+        settings: JobSettings::resolve(options, &World::new().config.lock(job)).unwrap(),
         excludes_standby: false,
         ttl: MINUTE,
         firings,

@@ -8,7 +8,7 @@ use futures_util::future::{join, join_all};
 use leasehold::bindings::close_when_idle;
 use leasehold::bindings::job::{Description, Options};
 use leasehold::history::RecordText;
-use leasehold::jobs::{Ending, Rules};
+use leasehold::jobs::Ending;
 use leasehold::sim::{FaultStore, Sim};
 use leasehold::{Error, Job, JobRun, Leasehold, RecordId, RecordKind, StopHandle};
 use tokio::time::sleep;
@@ -112,7 +112,7 @@ async fn work_that_cannot_be_interrupted_has_failed_at_its_limit() {
             at_most: Some(5 * SECOND),
             ..Options::default()
         };
-        let job = Description::new("report".to_owned(), Rules::All, options).unwrap();
+        let job = Description::new("report".to_owned(), options).unwrap();
         let ControlFlow::Continue(run) = job.begin(&sim.host(host)).await.unwrap() else { return "skipped" };
         sim.sleep(10 * MINUTE).await;
         assert_eq!(runs(&sim).await, ["at_most"]);
@@ -139,7 +139,7 @@ async fn closing_waits_for_the_record_of_a_run_past_its_limit() {
     for rest in [500, 1500].map(Duration::from_millis) {
         let (store, client) = client_with_ledger_faults();
         let options = Options { at_most: Some(5 * SECOND), ..Options::default() };
-        let job = Description::new("report".to_owned(), Rules::All, options).unwrap();
+        let job = Description::new("report".to_owned(), options).unwrap();
         let ControlFlow::Continue(run) = job.begin(&client).await.unwrap() else { panic!("skipped") };
         sleep(9 * SECOND).await;
         let program = async {

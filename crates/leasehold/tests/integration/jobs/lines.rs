@@ -8,8 +8,8 @@ use futures_util::future::join_all;
 use leasehold::jobs::list;
 use leasehold::jobs::schedule::{CrontabLine, Firing, Firings, Progress, ScheduledJob, Scheduler};
 use leasehold::jobs::{
-    Begun, Claimant, Conditions, Grant, Halt, HeldLease, JobOptions, JobSettings, Requested, Rules, RunEnd,
-    Runner, Terms, Warning, WorkResult,
+    Begun, Claimant, Conditions, Grant, Halt, HeldLease, JobOptions, JobSettings, Requested, RunEnd, Runner,
+    Terms, Warning, WorkResult,
 };
 use leasehold::{Error, Lease, Leasehold, Lost, MarkerKind, Result, Store as _, Zone};
 
@@ -62,7 +62,7 @@ impl Fleet {
         let job = ScheduledJob {
             name: name("report"),
             also: Vec::new(),
-            settings: JobSettings::resolve(options, &rules, Rules::Command).unwrap(),
+            settings: JobSettings::resolve(options, &rules).unwrap(),
             excludes_standby: true,
             ttl: MINUTE,
             firings,

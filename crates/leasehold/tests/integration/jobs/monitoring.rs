@@ -6,7 +6,7 @@ use std::time::Duration;
 use leasehold::history::{SkipReason, micros};
 use leasehold::jobs::list::{JobState, JobStatus, read_one};
 use leasehold::jobs::schedule::{Firings, Progress, ScheduledJob, Scheduler};
-use leasehold::jobs::{JobOptions, JobSettings, Rules};
+use leasehold::jobs::{JobOptions, JobSettings};
 use leasehold::markers::OnceSpec;
 use leasehold::{JobOutcome, Leasehold, Zone};
 
@@ -36,8 +36,7 @@ impl Fleet {
         let mut job = ScheduledJob {
             name: name("report"),
             also: Vec::new(),
-            settings: JobSettings::resolve(options, &World::new().config.lock("report"), Rules::Command)
-                .unwrap(),
+            settings: JobSettings::resolve(options, &World::new().config.lock("report")).unwrap(),
             excludes_standby: false,
             ttl: MINUTE,
             firings: Firings::of_crontab(schedule, &zone).unwrap(),

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use leasehold::jobs::{
-    Begun, Cause, JobOptions, JobSettings, Refusal, Remedy, Rules, RunEnd, RunSpec, SavedAttempt, WorkResult,
+    Begun, Cause, JobOptions, JobSettings, Refusal, Remedy, RunEnd, RunKind, RunSpec, SavedAttempt,
+    WorkResult,
 };
 
 use super::no_lease::NoLease;
@@ -16,7 +17,9 @@ impl World {
             tz: tz.map(|tz| tz.parse().unwrap()),
             ..JobOptions::default()
         };
-        let settings = JobSettings::resolve(options, &self.config.lock("a"), Rules::Http).unwrap();
+        let settings =
+            JobSettings::resolve(JobOptions { kind: RunKind::Lock, ..options }, &self.config.lock("a"))
+                .unwrap();
         RunSpec::new(name("a"), Vec::new(), settings, self.clock.wall_micros())
     }
 
@@ -24,7 +27,7 @@ impl World {
     async fn runs(&self, spec: RunSpec) -> bool {
         let Begun::Started(run, runner) = self.begin_without_lease(spec).await else { return false };
         let saved = SavedAttempt::of(&run);
-        let spec = saved.restore(&name("a"), Vec::new(), &self.config.lock("a"), Rules::Http).unwrap();
+        let spec = saved.restore(&name("a"), Vec::new(), &self.config.lock("a"), RunKind::Job).unwrap();
         let run = saved.resume(spec, &self.client, runner.clone()).unwrap();
         let end = RunEnd::new(WorkResult::Succeeded, Duration::ZERO);
         let finished = run.finish(&self.client, &end, &NoLease(runner)).await;

@@ -10,7 +10,7 @@ use leasehold::bindings::job::{self, Description};
 use leasehold::bindings::lock::Setting;
 use leasehold::bindings::schedule::{self, Schedule};
 use leasehold::jobs::schedule::{CrontabLine, Occasion, ScheduledJob};
-use leasehold::jobs::{self, JobOptions, Rules};
+use leasehold::jobs::{self, JobOptions};
 use leasehold::{JobRun, Leasehold, LockName, StopHandle};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{sleep, timeout};
@@ -187,6 +187,6 @@ impl Work {
             lock: vec![Setting::Ttl(duration(TTL))],
             ..job::Options::default()
         };
-        Description::new(self.line.job(), Rules::All, options)
+        Description::new(self.line.job(), options)
     }
 }

@@ -10,7 +10,7 @@ use leasehold::history::{RecordText, SkipReason};
 use leasehold::jobs::schedule::Firing;
 use leasehold::jobs::{
     self, Begun, Cause, Claimant, Conditions, FollowUp, Grant, Halt, HeldLease, JobSettings, Phase,
-    Requested, Rules, RunEnd, RunSpec, Runner, SavedAttempt, Terms, Warning, WorkResult,
+    Requested, RunEnd, RunSpec, Runner, SavedAttempt, Terms, Warning, WorkResult,
 };
 use leasehold::{Error, Lease, Leasehold, Lock, LockName, Lost, Result};
 
@@ -183,8 +183,8 @@ impl<C: Command> Child<C> {
 impl<C> Line<C> {
     fn read_firing(&self, json: &str) -> Option<(Firing, RunSpec)> {
         let firing: Firing = serde_json::from_str(json).ok()?;
-        let options = firing.apply_to(self.options.clone()).ok()?;
-        let settings = JobSettings::resolve(options, &LockSettings::default(), Rules::Command).ok()?;
+        let options = firing.apply_to(super::as_command(self.options.clone())).ok()?;
+        let settings = JobSettings::resolve(options, &LockSettings::default()).ok()?;
         let spec = firing.spec(self.name.clone(), Vec::new(), settings);
         Some((firing, spec))
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use leasehold::config::LockSettings;
 use leasehold::history::RecordText;
 use leasehold::jobs::schedule::Firing;
-use leasehold::jobs::{Rules, Runner, SavedAttempt};
+use leasehold::jobs::{RunKind, Runner, SavedAttempt};
 use leasehold::{BootTime, LeaseTicket, Leasehold, Owner, Token};
 
 use super::Line;
@@ -40,7 +40,7 @@ pub(super) async fn clean_up<C>(line: &Line<C>, client: &Leasehold, run: &Killed
 async fn record<C>(line: &Line<C>, client: &Leasehold, run: &KilledRun) -> Result<(), Box<dyn Error>> {
     let (saved, firing): (SavedAttempt, Firing) = serde_json::from_str(&run.saved)?;
     let spec =
-        firing.assign(saved.restore(&line.name, Vec::new(), &LockSettings::default(), Rules::Command)?);
+        firing.assign(saved.restore(&line.name, Vec::new(), &LockSettings::default(), RunKind::Job)?);
     let runner = Runner { owner: Arc::new(run.owner.clone()), token: run.token, retry_for: Duration::ZERO };
     let took = Some(client.clock().now().since(run.began));
     if saved.record_as_killed(spec, client, runner, took, RecordText::default()).await.is_ok() {

@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use leasehold::bindings::job::{self, Description};
 use leasehold::bindings::lock::Setting;
 use leasehold::bindings::schedule::{self, Schedule};
-use leasehold::jobs::{self, JobOptions, Rules};
+use leasehold::jobs::{self, JobOptions};
 use leasehold::markers::OnceSpec;
 use leasehold::{JobRun, Lease, Leasehold, LockName, LostReason, StopHandle};
 use tokio_util::sync::CancellationToken;
@@ -64,7 +64,7 @@ pub(super) fn describe(plan: &Plan, schedule: &str, period: usize) -> leasehold:
         lock: vec![Setting::Ttl(duration(plan.ttl))],
         ..job::Options::default()
     };
-    Description::new(NAME.to_owned(), Rules::All, options)
+    Description::new(NAME.to_owned(), options)
 }
 
 impl Command for Program {

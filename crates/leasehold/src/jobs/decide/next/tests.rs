@@ -7,10 +7,12 @@ use crate::config::{LockSettings, Wait};
 use crate::engine::options::JITTER;
 use crate::jobs::decide::observations::{PreviousAttempt, Watching};
 use crate::jobs::outcome::AttemptEnd::{Failed, Lost, Stopped, Succeeded};
-use crate::jobs::policy::Rules;
 use crate::jobs::settings::JobOptions;
 use crate::markers::Work;
 
+const LIBRARY: FirstTry = FirstTry::Always;
+const COMMAND: FirstTry = FirstTry::WithoutStandby;
+const SERVICE: FirstTry = FirstTry::Never;
 const TTL: Duration = Duration::from_secs(30);
 const HOUR: u64 = 3600;
 const DAY: u64 = 24 * HOUR;
@@ -25,16 +27,17 @@ struct Case {
     facts: Facts,
     observations: Observations,
     settings: JobSettings,
+    role: Role,
     now: BootTime,
 }
 
 /// A `leasehold run` that has just begun to stand by for an hour.
 fn standby() -> Case {
-    case(Rules::Command, HOUR)
+    case(COMMAND, HOUR)
 }
 
 fn scheduler() -> Case {
-    standby().with(|case| case.settings.policy.role = Role::Scheduler)
+    standby().with(|case| case.role = Role::Scheduler)
 }
 
 /// A scheduler that starts this long after a firing of a known schedule, and may catch up six hours.
@@ -49,21 +52,28 @@ fn late_with(grace: Grace, late: u64, catch_up: u64) -> Case {
     })
 }
 
-fn case(rules: Rules, standby: u64) -> Case {
+fn case(first_try: FirstTry, standby: u64) -> Case {
     let options = JobOptions {
         once: "daily".parse().ok(),
         standby: Some(secs(standby)),
         retries: Some(1),
+        first_try,
         ..JobOptions::default()
     };
-    let settings = JobSettings::resolve(options, &LockSettings::default(), rules).unwrap();
+    let settings = JobSettings::resolve(options, &LockSettings::default()).unwrap();
     let now = BootTime::from_nanos(0).after(secs(10 * DAY));
     let mut observations = Observations::default();
     observations.marker.lifetime = secs(2 * DAY);
     if watches(&observations, &settings) {
         observations.standby = Some(Watching { since: now, ttl: TTL, after_firing: Duration::ZERO });
     }
-    Case { facts: Facts { lock: LockState::Free, ..Facts::default() }, observations, settings, now }
+    Case {
+        facts: Facts { lock: LockState::Free, ..Facts::default() },
+        observations,
+        settings,
+        role: Role::Caller,
+        now,
+    }
 }
 
 fn marker(age: u64) -> Marker {
@@ -177,10 +187,10 @@ impl Case {
     }
 
     fn next(&mut self) -> String {
-        let Self { facts, observations, settings, now } = self;
+        let Self { facts, observations, settings, role, now } = self;
         observations.note_look(Duration::ZERO, TTL, *now);
         observations.update(facts, settings, *now);
-        match next(facts, observations, settings, *now) {
+        match next(facts, observations, settings, *role, *now) {
             Next::Claim(count) => format!("claim {}", count.number),
             Next::Close(attempt, end) => format!("close {} as {end:?}", attempt.text.token),
             Next::Wait(until) if until.since(*now) > secs(DAY) => "wait".to_owned(),
@@ -216,7 +226,7 @@ fn a_standby_follows_the_last_attempt() {
         ("it has left no ending", standby().attempt(1, None, 50), "close 1 as Vanished"),
         ("its retry is not due", standby().attempt(1, Some(Failed), 20), "wait 40"),
         ("its retry is due", standby().attempt(1, Some(Failed), 60), "claim 2"),
-        ("its retry is too late", case(Rules::Command, 30).attempt(1, Some(Failed), 0), "OutOfTime"),
+        ("its retry is too late", case(COMMAND, 30).attempt(1, Some(Failed), 0), "OutOfTime"),
         ("its retry has failed", standby().attempt(2, Some(Failed), 0), "NoRetryLeft"),
         ("it was broken", standby().attempt(1, None, 5).broken(1), "Broken"),
         ("its marker is missing", standby().after(9).attempt(1, Some(Succeeded), 5), "done"),
@@ -258,7 +268,7 @@ fn a_run_without_an_ending_is_given_time_and_is_judged_by_its_limit() {
 #[test]
 fn a_caller_that_has_failed_leaves_the_retry_to_others_for_a_while() {
     let on_host = |host: &str| {
-        let http = case(Rules::HttpJob, HOUR).attempt(1, Some(Failed), 60);
+        let http = case(SERVICE, HOUR).attempt(1, Some(Failed), 60);
         http.with(|case| case.observations.host = Some(host.to_owned()))
     };
     let cooldown = LockState::Cooldown(secs(5));
@@ -267,8 +277,8 @@ fn a_caller_that_has_failed_leaves_the_retry_to_others_for_a_while() {
         ("nobody has made it", standby().own_failure(75), "claim 2"),
         ("a cooldown has delayed it", standby().own_failure(90).lock(cooldown.clone()).after(7), "wait 13"),
         ("that cooldown was ended early", standby().own_failure(90).lock(cooldown).after(2), "wait 15"),
-        ("the standby is nearly over", case(Rules::Command, 70).own_failure(60), "wait 5"),
-        ("it has no standby", case(Rules::Command, 0).own_failure(60), "claim 2"),
+        ("the standby is nearly over", case(COMMAND, 70).own_failure(60), "wait 5"),
+        ("it has no standby", case(COMMAND, 0).own_failure(60), "claim 2"),
         ("it has the lease", standby().own_failure(60).lock(LockState::Own(9)), "claim 2"),
         ("the same host asks again", on_host("web-1"), "wait 15"),
         ("another host asks", on_host("web-2"), "claim 2"),
@@ -288,7 +298,7 @@ fn the_others_look_after_a_pause_before_a_caller_that_has_failed_takes_the_retry
         failed.now = failed.now.after(slowest(&failed));
         failed.facts.pause = None;
         failed.next();
-        let decision = next(&failed.facts, &failed.observations, &failed.settings, failed.now);
+        let decision = next(&failed.facts, &failed.observations, &failed.settings, failed.role, failed.now);
         let Next::Wait(until) = decision else { panic!("{ttl:?}: {decision:?}") };
         assert!(until.since(failed.now) > slowest(&other), "{ttl:?}");
         assert!(until.since(failed.now) < START_ALLOWANCE, "{ttl:?}");
@@ -310,35 +320,38 @@ fn a_triggered_firing_is_not_superseded_and_outlasts_a_pause() {
 
 #[test]
 fn a_retry_without_a_standby_waits_only_for_what_its_failure_has_left() {
-    let retry = || case(Rules::Command, 0).own_failure(60).with(|case| case.settings.at_least = secs(80));
+    let retry = || case(COMMAND, 0).own_failure(60).with(|case| case.settings.at_least = secs(80));
     check([
-        ("its delay", case(Rules::Command, 0).own_failure(20), "wait 40"),
+        ("its delay", case(COMMAND, 0).own_failure(20), "wait 40"),
         ("its cooldown", retry().lock(LockState::Cooldown(secs(20))), "wait 20"),
         ("another's cooldown", retry().lock(LockState::Cooldown(secs(HOUR))), "claim 1"),
         ("its unreleased lease", retry().held(1, Some(Relation::Same)), "wait 1"),
         ("another's lease", retry().held(2, None), "claim 1"),
     ]);
     let Case { observations, settings, now, .. } = retry();
-    assert_eq!(stays_until(&observations, &settings, true), Some(now.after(secs(20) + START_ALLOWANCE)));
-    assert_eq!(stays_until(&observations, &settings, false), None);
+    assert_eq!(
+        stays_until(&observations, &settings, Role::Caller, true),
+        Some(now.after(secs(20) + START_ALLOWANCE))
+    );
+    assert_eq!(stays_until(&observations, &settings, Role::Caller, false), None);
 }
 
 #[test]
 fn earlier_attempts_bind_a_first_try_as_each_front_end_was_released() {
     let spent = |rules, standby| case(rules, standby).attempt(2, Some(Failed), 0).lock(LockState::Own(9));
     check([
-        ("a library", spent(Rules::All, HOUR), "claim 3"),
+        ("a library", spent(LIBRARY, HOUR), "claim 3"),
         (
             "a library that has watched it",
-            case(Rules::All, HOUR).after(1).attempt(2, Some(Failed), 0),
+            case(LIBRARY, HOUR).after(1).attempt(2, Some(Failed), 0),
             "NoRetryLeft",
         ),
-        ("a library in a later period", case(Rules::All, HOUR).superseded(), "claim 1"),
-        ("that has waited out an outage", case(Rules::All, HOUR).superseded().in_outage(), "Superseded"),
-        ("the command", spent(Rules::Command, 0), "claim 3"),
-        ("the command with a standby", spent(Rules::Command, HOUR), "NoRetryLeft"),
-        ("the service", spent(Rules::HttpJob, 0), "NoRetryLeft"),
-        ("the service before a retry", case(Rules::Http, 0).attempt(1, Some(Failed), 0), "wait 60"),
+        ("a library in a later period", case(LIBRARY, HOUR).superseded(), "claim 1"),
+        ("that has waited out an outage", case(LIBRARY, HOUR).superseded().in_outage(), "Superseded"),
+        ("the command", spent(COMMAND, 0), "claim 3"),
+        ("the command with a standby", spent(COMMAND, HOUR), "NoRetryLeft"),
+        ("the service", spent(SERVICE, 0), "NoRetryLeft"),
+        ("the service before a retry", case(SERVICE, 0).attempt(1, Some(Failed), 0), "wait 60"),
     ]);
 }
 
@@ -397,7 +410,7 @@ fn a_marker_that_may_have_come_and_gone_stops_a_run() {
         case.settings.wait = Some(Wait::Forever);
         case.settings.once.as_mut().unwrap().after = OnceAfter::Start;
     };
-    let waiter = || case(Rules::Command, 0).with(waits_to_start).with(is_over);
+    let waiter = || case(COMMAND, 0).with(waits_to_start).with(is_over);
     let forgotten = |case: &mut Case| case.facts.marker = None;
     check([
         ("reads were close enough", waiter().after(DAY).lock(LockState::Own(1)), "claim 1"),

@@ -12,7 +12,8 @@ use crate::config::period::{Period, Zone, timestamp};
 use crate::history::{digest, micros};
 use crate::jobs::facts::crontabs::StoredLine;
 use crate::jobs::facts::key::Fingerprint;
-use crate::jobs::settings::{JobSettings, OnceSettings, StatedLine};
+use crate::jobs::settings::{JobSettings, OnceSettings};
+use crate::jobs::state::StatedLine;
 use crate::markers::{FixedSlot, Task};
 
 /// A job and its schedule.

@@ -8,7 +8,7 @@ use super::merged::{AGE_TOLERANCE, Entry, RESULT_DELAY};
 use crate::history::{EndedRun, Outcome, RecordText, host_of, micros};
 use crate::jobs::facts::attempts::{AttemptText, StoredAttempt};
 use crate::jobs::facts::days::Days;
-use crate::jobs::facts::definition::{Counts, Definition};
+use crate::jobs::facts::definition::{Counts, Definition, ListedRun};
 use crate::jobs::facts::statement::RunningWork;
 use crate::jobs::outcome::AttemptEnd;
 use crate::jobs::settings::JobSettings;
@@ -27,20 +27,20 @@ pub(crate) struct Start<'a> {
 }
 
 impl Entry {
-    /// Returns what a run with these settings is to the job.
-    pub(crate) fn counts(&self, settings: &JobSettings) -> Counts {
-        if settings.policy.is_for_earlier_firing {
+    /// Returns what this run is to the job.
+    pub(crate) fn counts(&self, writer: ListedRun<'_>) -> Counts {
+        if writer.state.is_for_earlier_firing {
             return Counts::Not;
         }
-        self.definition.as_ref().map_or(Counts::Fully, |definition| definition.counts(settings))
+        self.definition.as_ref().map_or(Counts::Fully, |definition| definition.counts(writer))
     }
 
     /// Returns the definition that adds the job to the list or changes it, unless the list has that.
-    pub(crate) fn new_definition(&self, settings: &JobSettings) -> Option<Definition> {
-        if self.counts(settings) != Counts::Fully {
+    pub(crate) fn new_definition(&self, writer: ListedRun<'_>) -> Option<Definition> {
+        if self.counts(writer) != Counts::Fully {
             return None;
         }
-        let mut new = Definition::after(self.definition.as_ref(), settings)?;
+        let mut new = Definition::after(self.definition.as_ref(), writer)?;
         if self.definition.is_none() && self.retired.is_some() {
             // Otherwise readers would take the limit from the records before the retirement.
             new.overdue_ms.get_or_insert(0);
@@ -49,8 +49,8 @@ impl Entry {
     }
 
     /// Returns that definition as a fact, for a run that has `started` this long ago.
-    pub(crate) fn definition_change(&self, settings: &JobSettings, started: Duration) -> Option<Dated> {
-        Some(Fact::Known(self.new_definition(settings)?).dated(self.first_seen.unwrap_or(started)))
+    pub(crate) fn definition_change(&self, writer: ListedRun<'_>, started: Duration) -> Option<Dated> {
+        Some(Fact::Known(self.new_definition(writer)?).dated(self.first_seen.unwrap_or(started)))
     }
 
     /// Returns whether a later run or scheduler has stated the period since this long ago, as after a reload.
@@ -59,17 +59,17 @@ impl Entry {
         self.defined < ago && self.definition.as_ref().is_some_and(is_stated)
     }
 
-    /// Returns the last failure as that of a sibling, if a run with these settings would otherwise hide it.
+    /// Returns the last failure as that of a sibling, if this run would otherwise hide it.
     ///
     /// Without a scheduler, an hourly run after a failed daily one may be an edit, or a second line of the system's cron.
     /// So the failure stays until a daily run succeeds, or the day ends.
-    fn failure_to_keep(&self, settings: &JobSettings) -> Option<Dated> {
+    fn failure_to_keep(&self, writer: ListedRun<'_>) -> Option<Dated> {
         let failed = self.failed.as_ref()?;
         let undone = self.undone.as_ref()?;
         if undone.has_ended(failed.ago) || self.succeeded.as_ref().is_some_and(|ok| ok.ago <= failed.ago) {
             return None;
         }
-        let own = Definition::of(settings);
+        let own = Definition::of(writer);
         if own.is_scheduled || own.period.is_none() || own.has_period(&undone.period) {
             return None;
         }
@@ -82,17 +82,17 @@ impl Entry {
     }
 
     /// Returns the facts to write when a run starts that counts fully.
-    pub(crate) fn on_start(&self, settings: &JobSettings, start: Start<'_>) -> Vec<Dated> {
+    pub(crate) fn on_start(&self, writer: ListedRun<'_>, start: Start<'_>) -> Vec<Dated> {
         let Start { host, run, key, superseded, now } = start;
-        let mut facts = Vec::from_iter(self.definition_change(settings, Duration::ZERO));
-        let origin = if facts.is_empty() { self.origin_of_start(settings) } else { None };
-        facts.extend(self.failure_to_keep(settings));
+        let mut facts = Vec::from_iter(self.definition_change(writer, Duration::ZERO));
+        let origin = if facts.is_empty() { self.origin_of_start(writer) } else { None };
+        facts.extend(self.failure_to_keep(writer));
         let mut limits = None;
-        if settings.has_scheduler() {
-            limits = Some(RunLimits::of(settings));
+        if writer.state.role.has_scheduler() {
+            limits = Some(RunLimits::of(writer.settings));
             let previous = match superseded {
                 Some(attempt) => self.superseded_attempt(attempt),
-                None => self.run_without_result(settings),
+                None => self.run_without_result(writer.settings),
             };
             facts.extend(previous.and_then(|run| self.give_up(run, now)));
         }
@@ -103,9 +103,9 @@ impl Entry {
 
     /// Returns the origin for a start to state, unless the stored definition has it. A line of the listed crontab states its
     /// own. Any other run passes on that of the start that it replaces.
-    fn origin_of_start(&self, settings: &JobSettings) -> Option<String> {
+    fn origin_of_start(&self, writer: ListedRun<'_>) -> Option<String> {
         let listed = self.definition.as_ref()?;
-        let line = settings.line.as_ref();
+        let line = writer.state.line.as_ref();
         let line = line.filter(|line| line.crontab == listed.crontab && line.firings == listed.firings);
         let origin = line.and_then(|line| line.origin.clone()).or_else(|| listed.origin.clone());
         if origin != listed.origin || self.has_origin_of_start { origin } else { None }
@@ -182,31 +182,31 @@ impl Entry {
 
     /// Returns the facts to write with a history record, at the wall-clock time `now`. The next write also removes the
     /// failures of siblings that have succeeded, or that the scheduler no longer has.
-    pub(crate) fn on_record(&mut self, settings: &JobSettings, text: &RecordText, now: u64) -> Vec<Dated> {
+    pub(crate) fn on_record(&mut self, writer: ListedRun<'_>, text: &RecordText, now: u64) -> Vec<Dated> {
         let run = EndedRun::of(text, Duration::ZERO);
         let is_retired =
             self.definition.is_none() && self.retired.is_some_and(|retired| retired < run.started_ago());
-        if is_retired || settings.policy.is_for_earlier_firing {
+        if is_retired || writer.state.is_for_earlier_firing {
             return Vec::new();
         }
-        let own = Definition::of(settings);
+        let own = Definition::of(writer);
         let is_resolved = |sibling: &String| {
             if own.has_period(sibling) {
                 text.is_success()
             } else {
-                settings.has_scheduler() && !settings.siblings.contains(sibling)
+                writer.state.role.has_scheduler() && !writer.state.siblings.contains(sibling)
             }
         };
         let resolved =
             self.keys.extract_if(.., |((_, sibling), _)| sibling.as_ref().is_some_and(is_resolved));
         self.redundant.extend(resolved.map(|(_, key)| key));
-        match self.counts(settings) {
+        match self.counts(writer) {
             Counts::Fully => {
-                let change = self.definition_change(settings, run.started_ago());
+                let change = self.definition_change(writer, run.started_ago());
                 let change = change.filter(|_| !self.is_redefined_since(run.started_ago()));
                 let mut facts = Vec::from_iter(change);
                 if text.is_success() || text.is_failure() {
-                    facts.extend(self.failure_to_keep(settings));
+                    facts.extend(self.failure_to_keep(writer));
                     let undone = UndonePeriod::of(&own, &run, now);
                     facts.push(self.end_of(run, undone, now).written_at(now));
                 }

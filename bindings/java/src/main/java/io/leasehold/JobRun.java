@@ -98,7 +98,8 @@ public final class JobRun {
 
     /** Finishes the run, as a success if {@code failure} is {@code null}. A cooldown replaces the job's own. */
     void end(String failure, Duration cooldown) {
-        end(failure, cooldown, false, () -> false);
+        boolean isLoss = LeaseLostException.class.getName().equals(failure);
+        end(failure, isLoss ? Cause.LOSS : Cause.WORK, cooldown, () -> false);
     }
 
     /**
@@ -110,15 +111,19 @@ public final class JobRun {
         if (undone != null) {
             Logs.warn("the job " + lease.name() + " is not marked as done, because " + undone);
         }
-        end(undone, null, false, isCancelled);
+        end(undone, Cause.WORK, null, isCancelled);
     }
 
-    private void end(String failure, Duration cooldown, boolean isStopped, BooleanSupplier isCancelled) {
+    /** What has ended the work. */
+    private enum Cause { WORK, STOP, LOSS }
+
+    private void end(String failure, Cause cause, Duration cooldown, BooleanSupplier isCancelled) {
         if (failure == null) {
             ReleaseObservers.tell(lease, true);
         }
         Request request = new Request().text(failure == null ? null : Request.wellFormed(failure))
-                .duration(cooldown == null ? lease.deferredCooldown() : cooldown).flag(isStopped);
+                .duration(cooldown == null ? lease.deferredCooldown() : cooldown)
+                .flag(cause == Cause.STOP).flag(cause == Cause.LOSS);
         try {
             Call finish = lease.handOff(Native::endJob, request);
             lease.awaitEnd(() -> finish.awaitOrHurry(() -> isCancelled.getAsBoolean() || Stops.isJvmExiting(),
@@ -133,8 +138,13 @@ public final class JobRun {
      * standby takes over without using a retry.
      */
     void fail(Throwable failure, boolean isStopped) {
+        String reason = failure.getClass().getName();
         try {
-            end(failure.getClass().getName(), isStopped ? stop.cooldown() : null, isStopped, () -> isStopped);
+            if (isStopped) {
+                end(reason, Cause.STOP, stop.cooldown(), () -> true);
+            } else {
+                end(reason, Stops.mayBeLoss(failure) ? Cause.LOSS : Cause.WORK, null, () -> false);
+            }
         } catch (LeaseholdException error) {
             failure.addSuppressed(error);
         }

@@ -8,22 +8,20 @@ import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
 
-/** The description of a job of any kind. {@code job.rs} reads it, with the names of both enums. */
-record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object> options) {
-    /** Which keys of the configuration apply. */
-    enum Rules { ALL, SHEDLOCK }
-
+/** The description of a job. {@code job.rs} reads it, with the names of its options. */
+record JobSpec(ClientHandle client, String name, Map<Option, Object> options) {
     enum Option {
         PERIOD, KEY, ZONE, ON_FAIL, AFTER, TOLERANCE, WAIT, AT_LEAST, AT_MOST, OVERDUE, REMEMBER, RESPECT_PAUSES,
-        STANDBY, RETRIES, RETRY_DELAY, TTL, LOCK_AT_LEAST, NOTE, LISTED, CATCH_UP, SPRING_CRON, STOP_GRACE, DB;
+        STANDBY, RETRIES, RETRY_DELAY, TTL, LOCK_AT_LEAST, NOTE, LISTED, CATCH_UP, SPRING_CRON, STOP_GRACE, DB,
+        SHEDLOCK;
 
         String label() {
             return name().toLowerCase(Locale.ROOT).replace('_', ' ');
         }
     }
 
-    JobSpec(ClientHandle client, Rules rules, String name) {
-        this(client, rules, Arguments.required(name, "name"), Map.of());
+    JobSpec(ClientHandle client, String name) {
+        this(client, Arguments.required(name, "name"), Map.of());
     }
 
     JobSpec with(Option option, Duration time) {
@@ -105,7 +103,7 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
         Map<Option, Object> changed = new EnumMap<>(Option.class);
         changed.putAll(options);
         changed.put(option, value);
-        return new JobSpec(client, rules, name, changed);
+        return new JobSpec(client, name, changed);
     }
 
     private Request request() {
@@ -117,7 +115,7 @@ record JobSpec(ClientHandle client, Rules rules, String name, Map<Option, Object
         sent.putAll(options);
         // Java interrupts its own work.
         sent.remove(Option.STOP_GRACE);
-        request.text(rules.name()).text(name).number(sent.size());
+        request.text(name).number(sent.size());
         sent.forEach((option, value) -> {
             request.text(option.name());
             if (value instanceof Duration time) {

@@ -180,7 +180,7 @@ public final class Leasehold implements AutoCloseable {
      * @return the job
      */
     public Job job(String name) {
-        return new Job(spec(JobSpec.Rules.ALL, name));
+        return new Job(spec(name));
     }
 
     /**
@@ -260,8 +260,8 @@ public final class Leasehold implements AutoCloseable {
         return !hasUrl && store.startsWith("sqlite:");
     }
 
-    JobSpec spec(JobSpec.Rules rules, String name) {
-        return new JobSpec(handle, rules, name);
+    JobSpec spec(String name) {
+        return new JobSpec(handle, name);
     }
 
     boolean isStrict() {

@@ -24,7 +24,7 @@ public final class ShedLockRun {
      */
     public static Optional<ShedLockRun> begin(
             Leasehold client, String name, Duration ttl, Duration atLeast, Optional<Boolean> respectPauses) {
-        JobSpec spec = client.spec(JobSpec.Rules.SHEDLOCK, name);
+        JobSpec spec = client.spec(name).with(Option.SHEDLOCK, true);
         JobSpec timed = spec.with(Option.TTL, ttl).with(Option.LOCK_AT_LEAST, atLeast);
         Reply reply = respectPauses.map(respect -> timed.with(Option.RESPECT_PAUSES, respect)).orElse(timed)
                 .begin().awaitUninterruptibly();

@@ -1,5 +1,6 @@
 package io.leasehold;
 
+import java.nio.channels.ClosedByInterruptException;
 import java.util.Collections;
 import java.util.IdentityHashMap;
 import java.util.Set;
@@ -11,9 +12,19 @@ final class Stops {
 
     /** Returns whether an exception is or wraps an {@link InterruptedException}. */
     static boolean isInterrupt(Throwable failure) {
+        return hasCause(failure, InterruptedException.class);
+    }
+
+    /** Returns whether work may have thrown this because it was told of a lost lease, by a check or an interrupt. */
+    static boolean mayBeLoss(Throwable failure) {
+        return hasCause(failure, LeaseLostException.class) || isInterrupt(failure)
+                || hasCause(failure, ClosedByInterruptException.class);
+    }
+
+    private static boolean hasCause(Throwable failure, Class<? extends Throwable> type) {
         Set<Throwable> seen = Collections.newSetFromMap(new IdentityHashMap<>());
         for (Throwable cause = failure; cause != null && seen.add(cause); cause = cause.getCause()) {
-            if (cause instanceof InterruptedException) {
+            if (type.isInstance(cause)) {
                 return true;
             }
         }

@@ -11,7 +11,6 @@ use crate::config::period::Zone;
 use crate::jobs::decide::scheduler::firings::Firings;
 use crate::jobs::decide::scheduler::line::ScheduledJob;
 use crate::jobs::facts::attempts::Count;
-use crate::jobs::policy::Rules;
 use crate::jobs::settings::{JobOptions, JobSettings};
 
 const HOUR: u64 = 3600;
@@ -41,7 +40,7 @@ fn standing_by_for(seconds: Option<u64>) -> ScheduledJob {
     ScheduledJob {
         name: LockName::parse("report").unwrap(),
         also: Vec::new(),
-        settings: JobSettings::resolve(options, &LockSettings::default(), Rules::Command).unwrap(),
+        settings: JobSettings::resolve(options, &LockSettings::default()).unwrap(),
         excludes_standby: false,
         ttl: secs(30),
         firings: Firings::of_crontab("0 * * * *", &Zone::default()).unwrap(),
