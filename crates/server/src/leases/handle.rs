@@ -28,7 +28,7 @@ pub(crate) struct Handle {
     pub(super) lock: Option<String>,
 }
 
-/// The part `JOB`. Older versions ignore `idempotent` and `lock`, and so can still renew the lease.
+/// The part `JOB`.
 #[derive(Serialize, Deserialize)]
 struct JobPart {
     #[serde(flatten)]

@@ -143,9 +143,9 @@ fn describe(event: Event, job: &JobStatus) -> String {
 mod tests {
     use super::*;
 
-    /// Release 0.1.5 has sent these keys. `crates/cli/tests/compat` pins the notifications that come within seconds.
+    /// Receivers rely on these keys.
     #[test]
-    fn released_notifications_of_an_outage_keep_their_keys() {
+    fn notifications_of_an_outage_keep_their_keys() {
         let client = Leasehold::memory();
         let outage =
             Outage { since: 1_798_761_600_000_000, error: "refused".to_owned(), ..Outage::default() };

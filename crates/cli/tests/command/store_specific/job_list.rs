@@ -72,6 +72,10 @@ fn ten_times_the_history_takes_the_same_bytes(kind: Kind) {
         assert_eq!(output.stdout.lines().count(), JOBS, "{output:?}");
         bytes.swap(0, Ordering::SeqCst)
     };
+    for job in 0..JOBS {
+        let run = fixture.run(&["run", &format!("job:{job}"), "--overdue", "1h", "--", "true"]);
+        assert_eq!(run.code, Some(0), "{run:?}");
+    }
     let [few, many] = [40, 360].map(|runs| {
         for run in 0..JOBS * runs {
             client.read_ledger(LargeRun(run % JOBS)).unwrap();

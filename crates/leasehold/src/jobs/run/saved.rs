@@ -23,7 +23,7 @@ use crate::jobs::outcome::{RunEnd, WorkResult};
 use crate::jobs::settings::{FirstTry, JobOptions, JobSettings};
 use crate::markers::OnceSpec;
 
-/// What finishing a run needs. Older versions read the first four keys, and ignore the others.
+/// What finishing a run needs. A stored handle may have only the first four keys.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SavedAttempt {

@@ -386,17 +386,13 @@ fn a_canary_is_withdrawn_once_all_its_schedulers_have_stopped() {
 #[test]
 fn a_canary_with_a_scheduler_that_has_not_stopped_cleanly_retires_nothing() {
     let killed = |store: &mut Store| drop(canary("a", store));
-    let of_older_release = |store: &mut Store| {
-        let version = version_of(&lines("app:x app:y"));
-        store.heartbeats.push(Heartbeat { version, ..Heartbeat::default() });
-    };
     let emptied = |store: &mut Store| {
         let mut host = canary("a", store);
         host.reload("");
         host.round(store);
         host.stop(store);
     };
-    for other in [killed, of_older_release, emptied] {
+    for other in [killed, emptied] {
         let log = after_canaries(|store| {
             other(store);
             canary("b", store).stop(store);
