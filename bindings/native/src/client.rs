@@ -24,19 +24,11 @@ pub fn version(_: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().text(env!("CARGO_PKG_VERSION")))
 }
 
-/// The handle is that of a password source, or 0. The result has the store's name, the client's handle, and whether it is
-/// strict.
-pub fn connect(password_source: Handle, request: Request<'_>) -> Result<Reply> {
-    open(Leasehold::builder(), password_source, request)
-}
-
-/// Like [`connect`], for a runtime with environment variables of its own. The request starts with them.
-pub fn connect_with_variables(password_source: Handle, mut request: Request<'_>) -> Result<Reply> {
+/// The handle is that of a password source, or 0. The request starts with the runtime's own environment variables, which
+/// override those of the process. The result has the store's name, the client's handle, and whether it is strict.
+pub fn connect(password_source: Handle, mut request: Request<'_>) -> Result<Reply> {
     let variables = (0..request.number()).map(|_| (request.text(), request.text())).collect();
-    open(bindings::with_variables(Leasehold::builder(), variables), password_source, request)
-}
-
-fn open(builder: Builder, password_source: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let builder = bindings::with_variables(Leasehold::builder(), variables);
     let url = request.optional_text();
     let namespace = request.optional_text();
     let timeout = request.duration();

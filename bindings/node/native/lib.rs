@@ -26,7 +26,7 @@ const OPERATIONS: &[(&str, Operation)] = &[
     ("checkUrl", parse::url),
     ("parseDuration", parse::duration),
     ("nameWeekdays", parse::named_weekdays),
-    ("connect", client::connect_with_variables),
+    ("connect", client::connect),
     ("namespace", client::namespace),
     ("close", client::close),
     ("forgetClient", client::forget),

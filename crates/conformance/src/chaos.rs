@@ -234,10 +234,6 @@ impl leasehold_core::wrapper::Wrapper for Chaos {
         self.call(op, request).await
     }
 
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.call(Op::Claim, self.inner.claim_when_woken(claim)).await
-    }
-
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
         let fault = self.next(Op::Claim);
         let call = self.inner.claim_fresh(claims, unless_lost(fault, on_result));

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
-    BatchResult, Claim, ClaimId, ClaimStatus, Cooldown, Cursor, Error, Grant, LockName, Note, QueuePolicy,
-    Release, ReleaseMode, Renew, Renewal, Snapshot, State, Store, Token, WAITER_TTL,
+    BatchResult, Claim, ClaimId, ClaimKind, ClaimStatus, Cooldown, Cursor, Error, Grant, LockName, Note,
+    QueuePolicy, Release, ReleaseMode, Renew, Renewal, Snapshot, State, Store, Token, WAITER_TTL,
 };
 
 use crate::{Check, Failure, ensure};
@@ -69,10 +69,11 @@ impl Client {
     /// Sends a claim. One that has been [queued](Self::queue) asks for the allowance.
     pub(crate) async fn claim(&self, claim: &Claim) -> Result<ClaimStatus, Error> {
         let applies = |allowance: &&Allowance| allowance.waiters.lock().ignore_poison().contains(&claim.id);
-        match self.allowance.as_ref().filter(applies) {
-            Some(allowance) => self.store.claim_with_allowance(claim, allowance.lasting).await,
-            None => self.store.claim(claim).await,
-        }
+        let kind = match self.allowance.as_ref().filter(applies) {
+            Some(allowance) => ClaimKind::SlowLink(allowance.lasting),
+            None => ClaimKind::Ordinary,
+        };
+        self.store.claim(claim, kind).await
     }
 
     /// Sends a claim that may have to wait. Tries and conversions have no queue entry, and so need no allowance.

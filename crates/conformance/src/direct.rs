@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_core::{
-    Claim, ClaimId, Cursor, LockDelay, LockMode, LockName, Note, QueuePolicy, Release, ReleaseMode, Renew,
-    Renewal, Result, State, Store, Token, WAITER_TTL,
+    Claim, ClaimId, ClaimKind, Cursor, LockDelay, LockMode, LockName, Note, QueuePolicy, Release,
+    ReleaseMode, Renew, Renewal, Result, State, Store, Token, WAITER_TTL,
 };
 
 /// A timeout that is long enough even on a busy machine.
@@ -48,7 +48,7 @@ pub fn claim(name: &str) -> Claim {
 ///
 /// Panics if it is not granted.
 pub async fn granted(store: &dyn Store, claim: &Claim) -> Token {
-    match store.claim(claim).await.unwrap().state {
+    match store.claim(claim, ClaimKind::Ordinary).await.unwrap().state {
         State::Granted(grant) => grant.token,
         other => panic!("{other:?}"),
     }
@@ -60,7 +60,7 @@ pub async fn granted(store: &dyn Store, claim: &Claim) -> Token {
 ///
 /// Panics on any other response.
 pub async fn waits(store: &dyn Store, claim: &Claim) -> Cursor {
-    let status = store.claim(claim).await.unwrap();
+    let status = store.claim(claim, ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");
     status.cursor
 }
@@ -138,7 +138,7 @@ async fn wait_and_release(store: &dyn Store, share: LockMode, counts: &RequestCo
     loop {
         let counter = if refreshes { &counts.refreshes } else { &counts.turns };
         counter.fetch_add(1, Ordering::Relaxed);
-        let status = store.claim(&claim).await.unwrap();
+        let status = store.claim(&claim, ClaimKind::Ordinary).await.unwrap();
         match status.state {
             State::Granted(_) => break,
             State::Waiting { .. } => {

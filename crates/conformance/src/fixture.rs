@@ -90,14 +90,14 @@ impl Fixture {
         self
     }
 
-    /// Declares that the store implements [`Store::claim_when_woken`], so that a woken waiter gets the full TTL.
+    /// Declares that the store honors [`ClaimKind::Woken`](leasehold_core::ClaimKind::Woken), so that a woken waiter gets the full TTL.
     #[must_use]
     pub fn full_grant_when_woken(mut self) -> Self {
         self.full_grant_when_woken = true;
         self
     }
 
-    /// Declares that [`Store::claim_with_allowance`] extends queue entries and short grants. In real time, waiters then
+    /// Declares that [`ClaimKind::SlowLink`](leasehold_core::ClaimKind::SlowLink) extends queue entries and short grants. In real time, waiters then
     /// ask for an allowance, so that a slow server or a busy machine cannot make them lose their position.
     #[must_use]
     pub fn honors_allowance(mut self) -> Self {

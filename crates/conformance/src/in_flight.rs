@@ -3,11 +3,10 @@
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{Claim, ClaimStatus, Direct, LockName, OnResult, Op, Result, Store};
+use leasehold_core::{Claim, ClaimKind, ClaimStatus, Direct, LockName, OnResult, Op, Result, Store};
 
 /// What a case is doing.
 #[derive(Debug, Clone, Default)]
@@ -90,19 +89,9 @@ impl leasehold_core::wrapper::Wrapper for TrackedStore {
         request.await
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        let _open = self.calls.enter(format!("claim({:?}, {:?})", claim.name, claim.turn));
-        self.inner.claim(claim).await.map(stale_as_waiting)
-    }
-
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        let _open = self.calls.enter(format!("claim_with_allowance({:?})", claim.name));
-        self.inner.claim_with_allowance(claim, allowance).await.map(stale_as_waiting)
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        let _open = self.calls.enter(format!("claim_when_woken({:?})", claim.name));
-        self.inner.claim_when_woken(claim).await.map(stale_as_waiting)
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        let _open = self.calls.enter(format!("claim({:?}, {:?}, {kind:?})", claim.name, claim.turn));
+        self.inner.claim(claim, kind).await.map(stale_as_waiting)
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {

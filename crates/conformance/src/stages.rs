@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join3};
 use leasehold_core::{
-    Claim, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind, Release, State, Store,
+    Claim, ClaimKind, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind, Release, State, Store,
 };
 
 use crate::direct::{claim, end, granted};
@@ -65,6 +65,10 @@ pub async fn count_stage_requests(store: &dyn Store, requests: impl Fn() -> u64)
     assert_eq!(keys(MarkerKind::Job).await, ["ended"]);
     let twice = join(mark(MarkerKind::Once, "tomorrow"), mark(MarkerKind::Once, "tomorrow")).await;
     assert!(matches!(twice, (MarkerOutcome::Made, MarkerOutcome::Already(_))), "{twice:?}");
-    assert_eq!(store.claim(&held).await.unwrap().state, State::Spent, "the release leaves a tombstone");
+    assert_eq!(
+        store.claim(&held, ClaimKind::Ordinary).await.unwrap().state,
+        State::Spent,
+        "the release leaves a tombstone"
+    );
     totals.windows(2).map(|pair| pair[1] - pair[0]).collect()
 }

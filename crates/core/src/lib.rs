@@ -73,7 +73,7 @@ pub use status::{
     BatchResult, ClaimStatus, Entry, Grant, Release, ReleaseMode, Renew, Renewal, Snapshot, State, Tenure,
 };
 pub use store::{
-    Capabilities, Check, Combined, Direct, DirectReply, Doctor, Expiry, Fencing, Health, Ledger,
+    Capabilities, Check, ClaimKind, Combined, Direct, Doctor, Expiry, Fencing, Health, Ledger,
     LockModeSupport, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, MarkerTransactions, OnResult, Queueing,
     Reach, Record, RecordId, RecordKind, RecordPage, RecordScan, Removal, Store, SuspectedLoss, Sweeper,
     Swept, TokenSource, UnlessMarked, Wake,

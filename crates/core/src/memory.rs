@@ -10,12 +10,12 @@ use async_trait::async_trait;
 use tokio::sync::Notify;
 
 use crate::poison::IgnorePoison as _;
-use crate::store_support::{ClaimKind, batch_result, check_distinct_names, queue_claim_status, retention};
+use crate::store_support::{batch_result, check_distinct_names, queue_claim_status, retention};
 use crate::{
-    BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, Counters, Cursor, Expiry,
-    Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, Moment,
-    Queue, QueueEntry, Queueing, Reach, Readiness, Record, RecordId, Release, ReleaseMode, Renew, Renewal,
-    Result, ServerTime, Snapshot, Store, Sweeper, TokenSource, Tombstones, Wake, Watch,
+    BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimKind, ClaimStatus, Clock, Counters, Cursor,
+    Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome,
+    Moment, Queue, QueueEntry, Queueing, Reach, Readiness, Record, RecordId, Release, ReleaseMode, Renew,
+    Renewal, Result, ServerTime, Snapshot, Store, Sweeper, TokenSource, Tombstones, Wake, Watch,
 };
 
 /// All queues are swept after this many operations, so that unused names do not accumulate.
@@ -206,12 +206,8 @@ impl Store for MemoryStore {
         }
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.submit(claim, ClaimKind::Ordinary)
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.submit(claim, ClaimKind::Woken)
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        self.submit(claim, kind.without_allowance())
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> Result<BatchResult> {

@@ -1,6 +1,7 @@
 //! The trait that every store implements. Its documentation is the store contract.
 
 mod capabilities;
+mod claim_kind;
 mod combined;
 mod data_loss;
 mod direct;
@@ -21,9 +22,10 @@ use crate::{
 };
 
 pub use capabilities::{Capabilities, Expiry, Fencing, LockModeSupport, Queueing, Reach, TokenSource, Wake};
+pub use claim_kind::ClaimKind;
 pub use combined::{Combined, MarkerTransactions, Removal, UnlessMarked};
 pub use data_loss::SuspectedLoss;
-pub use direct::{Direct, DirectReply};
+pub use direct::Direct;
 pub use doctor::{Check, Doctor, Health};
 pub use ledger::trial_marker;
 pub use ledger::{Ledger, MAX_DURATION, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind};
@@ -69,9 +71,9 @@ pub type OnResult<'a, T> = &'a (dyn Fn(usize, Result<T>) + Sync);
 /// 9. **A queue entry lasts 2 s**, and its waiter refreshes it. An entry that is not refreshed is dropped,
 ///    whatever the claim's TTL. A grant to a claim that has waited is short (1.4 s) until it is renewed. Each
 ///    dead or frozen waiter therefore delays the others by at most 2 s. A waiter on a slow link may ask to
-///    extend both times ([`claim_with_allowance`](Store::claim_with_allowance)). If it dies, it delays the
+///    extend both times ([`ClaimKind::SlowLink`]). If it dies, it delays the
 ///    others by that allowance, or by its TTL on a store that has no other way to provide one. A waiter that has
-///    just been woken may ask for a grant with the full TTL ([`claim_when_woken`](Store::claim_when_woken)). If it
+///    just been woken may ask for a grant with the full TTL ([`ClaimKind::Woken`]). If it
 ///    dies while that request is in flight, it delays the others by its TTL, as any holder does.
 /// 10. **Requests and responses carry durations, never instants.** Only the store's clock decides expiry.
 ///     In a store without a clock, a lease instead ends for each client once that client has seen it unrenewed for its
@@ -150,45 +152,12 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// # Cancel safety
     ///
     /// The claim may be queued or held; [`release`](Self::release) it by its id.
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus>;
-
-    /// Like [`claim`](Self::claim), for a waiter on a slow link: its queue entry, and a grant after waiting, should
-    /// survive until its next request, which may take up to `allowance` to arrive. No grant exceeds the claim's TTL.
-    /// The default ignores the allowance.
-    ///
-    /// # Errors
-    ///
-    /// As [`claim`](Self::claim).
-    ///
-    /// # Cancel safety
-    ///
-    /// As [`claim`](Self::claim).
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        let _ = allowance;
-        self.claim(claim).await
-    }
-
-    /// Like [`claim`](Self::claim), for a waiter whose wait for [`changed`](Self::changed) has just ended. The request
-    /// shows that the waiter is alive, so a new grant should have the full TTL, and inspection should show a confirmed
-    /// holder. A queue entry and a repeated grant last no longer than usual.
-    ///
-    /// The default calls `claim`. Its grant is short, so the engine renews it, which takes one more request.
-    ///
-    /// # Errors
-    ///
-    /// As [`claim`](Self::claim).
-    ///
-    /// # Cancel safety
-    ///
-    /// As [`claim`](Self::claim).
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.claim(claim).await
-    }
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus>;
 
     /// Submits independent claims whose ids have never been sent to the store. Names may repeat. Calls `on_result`
     /// once for each claim, as soon as its result is known, so that a slow name delays no other.
     ///
-    /// Each result is that of [`claim`](Self::claim), except that a grant may be cheaper (clause 20), and its lease
+    /// Each result is that of an ordinary [`claim`](Self::claim), except that a grant may be cheaper (clause 20), and its lease
     /// may outlast its TTL by up to a second until it is renewed or persisted. A claim that is not granted is an
     /// ordinary claim from then on. The default calls `claim` for all of them concurrently.
     ///
@@ -370,14 +339,8 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// # Cancel safety
     ///
     /// A suspicion that arises between calls is reported to the next call.
-    async fn doubt(&self) -> SuspectedLoss {
-        std::future::pending().await
-    }
-
-    /// Calls [`doubt`](Self::doubt). A store implements that method and not this one, because existing wrappers forward
-    /// only that.
     async fn suspected_loss(&self) -> SuspectedLoss {
-        self.doubt().await
+        std::future::pending().await
     }
 
     /// Returns the store's diagnostics. The default is `None`: locking does not need them.

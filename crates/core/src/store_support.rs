@@ -3,7 +3,6 @@
 //! This module is internal to the Leasehold workspace. It is public only because the stores are separate
 //! crates, and it may change in any release.
 
-mod claim_kind;
 mod claims;
 mod default_file;
 mod dial;
@@ -28,7 +27,6 @@ pub use crate::store::trial_marker;
 pub use crate::url::check_unix_socket;
 pub use crate::url::files::{MemoryFile, RotatedFile, read_file};
 pub use crate::url::secret::{Login, MAX_SECRET_BYTES, fetched_secret, load_secret, read_secret};
-pub use claim_kind::ClaimKind;
 pub use claims::{
     batch_result, check_distinct_names, claim_status, encode_cooldown, mode_conflict, queue_claim_status,
 };

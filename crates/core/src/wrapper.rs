@@ -8,9 +8,9 @@ use async_trait::async_trait;
 use futures_util::FutureExt as _;
 
 use crate::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Combined, Cursor, Direct, Doctor, Error, Ledger,
-    LivenessHandle, LockName, OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal, Result, Snapshot,
-    Store, SuspectedLoss,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimKind, ClaimStatus, Combined, Cursor, Direct, Doctor,
+    Error, Ledger, LivenessHandle, LockName, OnResult, Op, Owner, Release, ReleaseMode, Renew, Renewal,
+    Result, Snapshot, Store, SuspectedLoss,
 };
 
 /// Makes a type a [`Store`] that forwards every method to another store, including methods that later versions add.
@@ -50,19 +50,8 @@ pub trait Wrapper: fmt::Debug + fmt::Display + Send + Sync + 'static {
     }
 
     /// [`Store::claim`].
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.around(Op::Claim, Some(&claim.name), self.inner().claim(claim)).await
-    }
-
-    /// [`Store::claim_with_allowance`].
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        self.around(Op::Claim, Some(&claim.name), self.inner().claim_with_allowance(claim, allowance)).await
-    }
-
-    /// [`Store::claim_when_woken`]. It calls [`Wrapper::claim`], so that a wrapper which changes claims there misses none.
-    /// Forward it to the wrapped store instead to save a renewal after each wait.
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        Wrapper::claim(self, claim).await
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        self.around(Op::Claim, Some(&claim.name), self.inner().claim(claim, kind)).await
     }
 
     /// [`Store::claim_fresh`].
@@ -184,16 +173,8 @@ impl<W: Wrapper> Store for W {
         Wrapper::failover_ttl(self)
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        Wrapper::claim(self, claim).await
-    }
-
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        Wrapper::claim_with_allowance(self, claim, allowance).await
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        Wrapper::claim_when_woken(self, claim).await
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        Wrapper::claim(self, claim, kind).await
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
@@ -275,10 +256,6 @@ impl<W: Wrapper> Store for W {
 
     async fn close(&self) -> Result<()> {
         Wrapper::close(self).await
-    }
-
-    async fn doubt(&self) -> SuspectedLoss {
-        Wrapper::suspected_loss(self).await
     }
 }
 

@@ -41,8 +41,8 @@
 
 pub use async_trait::async_trait;
 pub use leasehold_core::{
-    Backoff, BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Combined, Cooldown, Cursor,
-    Direct, DirectReply, Doctor, Entry, Expiry, Fencing, Grant, Ledger, LivenessHandle, LockDelay, LockMode,
+    Backoff, BatchResult, Capabilities, Check, Claim, ClaimId, ClaimKind, ClaimStatus, Combined, Cooldown,
+    Cursor, Direct, Doctor, Entry, Expiry, Fencing, Grant, Ledger, LivenessHandle, LockDelay, LockMode,
     LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, MarkerTransactions, Moment, OnResult,
     Owner, Queue, QueuePolicy, Queueing, Reach, Record, RecordId, RecordKind, Release, ReleaseMode, Removal,
     Renew, Renewal, SHORT_GRANT, ServerTime, Snapshot, State, Store, SuspectedLoss, Sweeper, Swept,

@@ -124,22 +124,18 @@ impl Config {
         Self::load_with(flags, &|name| std::env::var_os(name))
     }
 
-    /// Like [`load`](Self::load), with variables that override this process's environment.
-    #[doc(hidden)]
-    pub fn load_with_variables(
-        flags: Overrides,
-        variable: &dyn Fn(&str) -> Option<String>,
-    ) -> Result<Self, ConfigError> {
-        Self::load_with(flags, &|name| variable(name).map(OsString::from).or_else(|| std::env::var_os(name)))
-    }
-
     /// Loads the configuration as a caller with these variables sees it.
     pub(crate) fn load_for(variables: &Variables) -> Result<Self, ConfigError> {
         let config = Self::load_with(Overrides::default(), &|name| variables.get(name))?;
         Ok(Self { variables: variables.clone(), ..config })
     }
 
-    fn load_with(flags: Overrides, lookup: Lookup<'_>) -> Result<Self, ConfigError> {
+    /// Like [`load`](Self::load), but `lookup` reads the environment variables.
+    ///
+    /// # Errors
+    ///
+    /// As [`load`](Self::load).
+    pub fn load_with(flags: Overrides, lookup: Lookup<'_>) -> Result<Self, ConfigError> {
         let env = from_environment(lookup)?;
         let mut files = Vec::new();
         if let Some(path) = flags.config.as_ref().or(env.config.as_ref()) {

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use leasehold::{Clock, Quorum, QuorumBuilder, Store};
 use leasehold_conformance::{Check, Fixture, Suite};
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_harness::servers::clock::{self, FakeClock};
 use leasehold_harness::servers::nodes::Nodes;
 use leasehold_harness::servers::redis::{Redis, query};
@@ -48,7 +49,7 @@ fn client(
     clock: &Clock,
     each: impl Fn(usize, Arc<dyn Store>) -> Arc<dyn Store>,
 ) -> Check<QuorumBuilder> {
-    let opened = RedisNodes::open_with(&url.parse()?, clock)?;
+    let opened = RedisNodes::open_with(&url.parse()?, clock, PROCESS_VARIABLES)?;
     let stores = opened.stores.into_iter().enumerate();
     let stores = stores.map(|(number, store)| each(number, Arc::new(store))).collect();
     Ok(Quorum::builder(stores).clock(clock.clone()))

@@ -7,8 +7,9 @@
 mod client;
 mod config;
 
-use leasehold_core::store_support::ClaimKind;
-use leasehold_core::{BootTime, Counter, LockMode, Moment, Queue, ServerTime, Token, Verdict, admit};
+use leasehold_core::{
+    BootTime, ClaimKind, Counter, LockMode, Moment, Queue, ServerTime, Token, Verdict, admit,
+};
 use stateright::{Model, Property};
 
 pub use client::{Client, Phase};

@@ -15,8 +15,8 @@ use fastrand::Rng;
 use futures_util::future::{Either, join_all, select};
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
-    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Error, LockName, OnResult, Op, Release, ReleaseMode,
-    Renew, Renewal, Result, Snapshot, State, Store, StoreError, StoreErrorKind, SuspectedLoss,
+    BatchResult, Claim, ClaimId, ClaimKind, ClaimStatus, Cursor, Error, LockName, OnResult, Op, Release,
+    ReleaseMode, Renew, Renewal, Result, Snapshot, State, Store, StoreError, StoreErrorKind, SuspectedLoss,
 };
 use leasehold_redis::RedisStore;
 use serde::{Deserialize, Serialize};
@@ -169,22 +169,13 @@ impl leasehold_core::wrapper::Wrapper for Buggified {
         &self.store
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        let mut status = self.delayed(self.batched(self.store.claim(claim))).await?;
-        if self.points.fires(Point::ClaimRepeated) {
-            status = self.store.claim(claim).await.map_err(|_| self.unknown(Op::Claim))?;
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        let mut status = self.delayed(self.batched(self.store.claim(claim, kind))).await?;
+        if matches!(kind, ClaimKind::SlowLink(_)) {
+            return Ok(status);
         }
-        self.claim_response(status)
-    }
-
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        self.delayed(self.batched(self.store.claim_with_allowance(claim, allowance))).await
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        let mut status = self.delayed(self.batched(self.store.claim_when_woken(claim))).await?;
         if self.points.fires(Point::ClaimRepeated) {
-            status = self.store.claim_when_woken(claim).await.map_err(|_| self.unknown(Op::Claim))?;
+            status = self.store.claim(claim, kind).await.map_err(|_| self.unknown(Op::Claim))?;
         }
         self.claim_response(status)
     }
@@ -248,13 +239,13 @@ impl leasehold_core::wrapper::Wrapper for Buggified {
 
     async fn suspected_loss(&self) -> SuspectedLoss {
         while self.points.is_on(Point::FalseLossReport) {
-            match tokio::time::timeout(self.ttl / 7, self.store.doubt()).await {
+            match tokio::time::timeout(self.ttl / 7, self.store.suspected_loss()).await {
                 Ok(doubt) => return doubt,
                 Err(_) if self.points.fires(Point::FalseLossReport) => return SuspectedLoss::Cut,
                 Err(_) => {}
             }
         }
-        self.store.doubt().await
+        self.store.suspected_loss().await
     }
 }
 

@@ -7,8 +7,6 @@ const LIBRARY: &str = "crates/leasehold/src/";
 /// Each store method, and the files that may call it. Primitives go through the engine instead.
 const CALLERS: &[(&str, &[&str])] = &[
     ("claim", &["engine/ops/driver.rs", "client/direct.rs"]),
-    ("claim_with_allowance", &["engine/ops/driver.rs"]),
-    ("claim_when_woken", &["engine/ops/driver.rs"]),
     ("claim_all", &["engine/ops/driver.rs"]),
     ("claim_fresh", &["engine/ops/first.rs"]),
     ("changed", &["engine/ops/request.rs", "engine/ops/trial.rs"]),

@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use leasehold_core::{
-    BatchResult, Claim, ClaimId, ClaimStatus, Cursor, Error, LockDelay, LockMode, LockName, MemoryStore,
-    Note, QueuePolicy, Release, ReleaseMode, Renew, ServerTime, Snapshot, State, Store, Tenure, Token,
+    BatchResult, Claim, ClaimId, ClaimKind, ClaimStatus, Cursor, Error, LockDelay, LockMode, LockName,
+    MemoryStore, Note, QueuePolicy, Release, ReleaseMode, Renew, ServerTime, Snapshot, State, Store, Tenure,
+    Token,
 };
 
 use self::compare::{TokenTracker, renewals, snapshots, states};
@@ -294,7 +295,10 @@ impl<'a> Pair<'a> {
         let Some(Submitted { claim, .. }) = self.slots.get(&slot) else { return Ok(()) };
         let claim = claim.clone();
         let waited = self.model.inspect(&claim.name).await?.waiters.iter().any(|entry| entry.id == claim.id);
-        let responses = (store.claim(&claim).await, self.model.claim(&claim).await);
+        let responses = (
+            store.claim(&claim, ClaimKind::Ordinary).await,
+            self.model.claim(&claim, ClaimKind::Ordinary).await,
+        );
         self.compare_responses(slot, &claim, waited, responses)?;
         self.compare_snapshots(&claim.name).await
     }
@@ -341,7 +345,7 @@ impl<'a> Pair<'a> {
             // For any other waiter, the store may choose.
             && (claim.turn == QueuePolicy::Fifo || !self.ctx.one.inspect(name).await?.holders.is_empty())
         {
-            let status = self.model.claim(claim).await?;
+            let status = self.model.claim(claim, ClaimKind::Ordinary).await?;
             ensure!(matches!(status.state, State::Granted(_)), "{status:?} in the model");
             self.count("passed on");
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Grant, SHORT_GRANT, State, WAITER_TTL};
+use leasehold_core::{Claim, ClaimKind, Grant, SHORT_GRANT, State, WAITER_TTL};
 
 use crate::client::grant_of;
 use crate::context::{Context, name};
@@ -194,11 +194,11 @@ async fn c09_an_allowance_extends_an_entry_and_its_grant(ctx: &Context) -> Check
     let waiter = ctx.fifo(&name);
     let allowance = ctx.long() / 2;
     ctx.one.granted(&holder).await?;
-    ctx.one.claim_with_allowance(&waiter, allowance).await?;
+    ctx.one.store().claim(&waiter, ClaimKind::SlowLink(allowance)).await?;
     ctx.advance(2 * WAITER_TTL).await;
     ctx.one.release_held(&holder).await?;
     ctx.two.waits(&ctx.attempt(&name)).await?;
-    let grant = grant_of(&waiter, &ctx.one.claim_with_allowance(&waiter, allowance).await?)?;
+    let grant = grant_of(&waiter, &ctx.one.store().claim(&waiter, ClaimKind::SlowLink(allowance)).await?)?;
     ensure!(grant.ttl > allowance / 2, "a grant must last for the allowance of {allowance:?}: {grant:?}");
     ctx.advance(2 * SHORT_GRANT).await;
     ctx.one.release_held(&waiter).await

@@ -1,6 +1,6 @@
 //! Clause 9: the claim that a waiter sends after a wake-up may get the full TTL, and is otherwise an ordinary claim.
 
-use leasehold_core::{Claim, Grant, SHORT_GRANT, State, WAITER_TTL};
+use leasehold_core::{Claim, ClaimKind, Grant, SHORT_GRANT, State, WAITER_TTL};
 
 use crate::context::{Context, name};
 use crate::{Check, Failure, ensure};
@@ -23,14 +23,14 @@ async fn holder_and_waiter(ctx: &Context) -> Check<(Claim, Claim)> {
 }
 
 async fn granted_when_woken(ctx: &Context, claim: &Claim) -> Check<Grant> {
-    match ctx.one.claim_when_woken(claim).await?.state {
+    match ctx.one.store().claim(claim, ClaimKind::Woken).await?.state {
         State::Granted(grant) => Ok(grant),
         other => Err(Failure::new(format!("the first waiter should be granted: {other:?}"))),
     }
 }
 
 async fn refused_when_woken(ctx: &Context, claim: &Claim) -> Check {
-    let state = ctx.one.claim_when_woken(claim).await?.state;
+    let state = ctx.one.store().claim(claim, ClaimKind::Woken).await?.state;
     ensure!(matches!(state, State::Waiting { .. }), "it is not this waiter's turn: {state:?}");
     Ok(())
 }

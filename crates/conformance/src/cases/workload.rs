@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    BatchResult, BootTime, Claim, Clock, Cursor, LockMode, LockModeSupport, QueuePolicy, Queueing,
+    BatchResult, BootTime, Claim, ClaimKind, Clock, Cursor, LockMode, LockModeSupport, QueuePolicy, Queueing,
     ReleaseMode, Renew, Renewal, State, Store, Token, WAITER_TTL,
 };
 use leasehold_history::{EventKind, MinActivity, Recorder, check_history};
@@ -255,7 +255,7 @@ impl Task<'_> {
             self.recorder.asked(self.number, number, attempt, claim);
             let sent = self.clock.now();
             let polls = self.random_drop();
-            let status = match maybe_dropped(polls, self.store.claim(claim)).await {
+            let status = match maybe_dropped(polls, self.store.claim(claim, ClaimKind::Ordinary)).await {
                 Some(Ok(status)) => status,
                 // Unknown outcome, error or dropped future: retry with the same id.
                 failed => {

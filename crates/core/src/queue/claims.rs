@@ -73,11 +73,7 @@ impl Queue {
 
     /// Like [`claim`](Self::claim), but a queue entry or a new grant lasts at least `allowance`. No grant exceeds the
     /// claim's TTL, and a repeated grant is not extended.
-    ///
-    /// # Errors
-    ///
-    /// As [`claim`](Self::claim).
-    pub fn claim_with_allowance(
+    pub(crate) fn claim_with_allowance(
         &mut self,
         at: Moment,
         claim: &Claim,
@@ -102,11 +98,7 @@ impl Queue {
 
     /// Like [`claim`](Self::claim), but a new grant has the claim's full TTL, even after a wait. A queue entry and a
     /// repeated grant last no longer than usual.
-    ///
-    /// # Errors
-    ///
-    /// As [`claim`](Self::claim).
-    pub fn claim_when_woken(
+    pub(crate) fn claim_when_woken(
         &mut self,
         at: Moment,
         claim: &Claim,

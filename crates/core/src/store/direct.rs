@@ -1,14 +1,10 @@
 //! Requests that a caller sends from its own thread.
 
-use std::pin::Pin;
 use std::time::Duration;
 
 use crate::{
     Claim, ClaimId, Grant, LockName, Marker, MarkerOutcome, Release, Result, ServerTime, UnlessMarked,
 };
-
-/// The result of [`Direct::start_claim`] and [`Direct::start_release`], which are no longer called.
-pub type DirectReply<T> = Pin<Box<dyn Future<Output = Option<Result<T>>> + Send>>;
 
 /// Connections that a store lends to one caller at a time, which saves hops to the engine's thread and back. They
 /// carry no renewals, so a stalled caller cannot delay them.
@@ -46,18 +42,6 @@ pub trait Direct: Send + Sync {
         timeout: Duration,
     ) -> Option<Result<(MarkerOutcome, bool)>> {
         let _ = (marker, id, timeout);
-        None
-    }
-
-    /// No longer called: requests of async callers go through the engine. The default returns `None`.
-    fn start_claim(&self, claim: &Claim) -> Option<DirectReply<(Grant, ServerTime)>> {
-        let _ = claim;
-        None
-    }
-
-    /// No longer called: requests of async callers go through the engine. The default returns `None`.
-    fn start_release(&self, name: &LockName, id: ClaimId) -> Option<DirectReply<Release>> {
-        let _ = (name, id);
         None
     }
 }

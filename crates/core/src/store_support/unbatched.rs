@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 
-use crate::{Claim, ClaimId, ClaimStatus, LockName, OnResult, Release, ReleaseMode, Store};
+use crate::{Claim, ClaimId, ClaimKind, ClaimStatus, LockName, OnResult, Release, ReleaseMode, Store};
 
 /// Implements [`Store::claim_fresh`] with concurrent calls of [`Store::claim`].
 pub async fn claim_each(
@@ -11,7 +11,10 @@ pub async fn claim_each(
     on_result: OnResult<'_, ClaimStatus>,
 ) {
     let each = claims.iter().enumerate();
-    join_all(each.map(|(index, claim)| async move { on_result(index, store.claim(claim).await) })).await;
+    join_all(each.map(|(index, claim)| async move {
+        on_result(index, store.claim(claim, ClaimKind::Ordinary).await)
+    }))
+    .await;
 }
 
 /// Implements [`Store::release_settled`] with concurrent calls of [`Store::release`].

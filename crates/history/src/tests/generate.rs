@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use leasehold_core::{
-    BootTime, Claim, ClaimId, Clock, LockMode, LockName, MemoryStore, Note, QueuePolicy, ReleaseMode, Renew,
-    Renewal, State, Store, Token,
+    BootTime, Claim, ClaimId, ClaimKind, Clock, LockMode, LockName, MemoryStore, Note, QueuePolicy,
+    ReleaseMode, Renew, Renewal, State, Store, Token,
 };
 
 use crate::recorder::Recorder;
@@ -92,7 +92,7 @@ fn act(
         recorder.asked(actor.process, actor.number, actor.attempt, &claim);
         let sent = clock.now();
         slow(rng);
-        let state = store.claim(&claim).now_or_never().unwrap().unwrap().state;
+        let state = store.claim(&claim, ClaimKind::Ordinary).now_or_never().unwrap().unwrap().state;
         slow(rng);
         match state {
             State::Granted(grant) => {

@@ -268,10 +268,6 @@ impl leasehold_core::wrapper::Wrapper for FaultStore {
         self.forward(op, request).await
     }
 
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.forward(Op::Claim, self.inner.claim_when_woken(claim)).await
-    }
-
     /// Sends each claim as an ordinary request, so that faults and counts do not depend on how claims are batched.
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
         claim_each(self, claims, on_result).await;

@@ -87,12 +87,12 @@ pub(crate) fn open(
         | Scheme::RedissSentinel
         | Scheme::RedisCluster
         | Scheme::RedissCluster => {
-            let store = leasehold_redis::RedisStore::open_with_variables(url, clock, variables)?;
+            let store = leasehold_redis::RedisStore::open_with(url, clock, variables)?;
             Ok(Opened { store: Arc::new(store), created: None })
         }
         #[cfg(feature = "redis")]
         Scheme::RedlockRedis | Scheme::RedlockRediss => {
-            let nodes = leasehold_redis::RedisNodes::open_with_variables(url, &clock, variables)?;
+            let nodes = leasehold_redis::RedisNodes::open_with(url, &clock, variables)?;
             let extra_time = nodes.extra_time();
             let stores = nodes.stores.into_iter().map(|store| Arc::new(store) as Arc<dyn Store>).collect();
             let quorum = Quorum::builder(stores).clock(clock).label(nodes.label).nodes_keep_tombstones();
@@ -102,7 +102,7 @@ pub(crate) fn open(
         }
         #[cfg(feature = "etcd")]
         Scheme::Etcd | Scheme::Etcds => {
-            let store = leasehold_etcd::EtcdStore::open_with_variables(url, clock, variables)?;
+            let store = leasehold_etcd::EtcdStore::open_with(url, clock, variables)?;
             Ok(Opened { store: Arc::new(store), created: None })
         }
         #[cfg(feature = "mysql")]
@@ -112,7 +112,7 @@ pub(crate) fn open(
         }
         #[cfg(feature = "zookeeper")]
         Scheme::Zookeeper | Scheme::Zookeepers => {
-            let store = leasehold_zookeeper::ZooKeeperStore::open_with_variables(url, clock, variables)?;
+            let store = leasehold_zookeeper::ZooKeeperStore::open_with(url, clock, variables)?;
             Ok(Opened { store: Arc::new(store), created: None })
         }
         #[cfg(feature = "postgres")]

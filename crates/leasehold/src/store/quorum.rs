@@ -28,9 +28,9 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::quorum::majority;
 use leasehold_core::{
-    BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimStatus, Clock, ConfigError, Cursor, Direct,
-    Doctor, Error, Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, OnResult, Op, Owner,
-    Queueing, Reach, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, SuspectedLoss,
+    BatchResult, BootTime, Capabilities, Claim, ClaimId, ClaimKind, ClaimStatus, Clock, ConfigError, Cursor,
+    Direct, Doctor, Error, Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, OnResult, Op,
+    Owner, Queueing, Reach, Release, ReleaseMode, Renew, Renewal, Result, Snapshot, Store, SuspectedLoss,
     TokenSource, Unsupported, Wake,
 };
 use tokio::sync::watch;
@@ -320,19 +320,10 @@ impl Store for Quorum {
         None
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
+    /// A quorum keeps no queue, so every grant has the full TTL.
+    async fn claim(&self, claim: &Claim, _: ClaimKind) -> Result<ClaimStatus> {
         self.0.capabilities.check(claim)?;
         self.propose(claim).await
-    }
-
-    async fn claim_with_allowance(&self, claim: &Claim, _: Duration) -> Result<ClaimStatus> {
-        // A quorum keeps no queue.
-        self.claim(claim).await
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        // Without a queue, every grant has the full TTL.
-        self.claim(claim).await
     }
 
     /// Every claim keeps its tombstone, because a slow node may receive it after the quorum has answered.
@@ -420,7 +411,7 @@ impl Store for Quorum {
         self.0.nodes.iter().all(|node| node.store.ledger().is_some()).then_some(self as &dyn Ledger)
     }
 
-    async fn doubt(&self) -> SuspectedLoss {
+    async fn suspected_loss(&self) -> SuspectedLoss {
         let mut suspicions: FuturesUnordered<_> =
             self.0.nodes.iter().map(|node| node.store.suspected_loss()).collect();
         // One replaced node does not endanger a lease: the next renewal restores the lease on it.
@@ -428,10 +419,6 @@ impl Store for Quorum {
             Some(SuspectedLoss::Cut | SuspectedLoss::Replaced) => SuspectedLoss::Cut,
             None => std::future::pending().await,
         }
-    }
-
-    async fn suspected_loss(&self) -> SuspectedLoss {
-        self.doubt().await
     }
 
     fn doctor(&self) -> Option<&dyn Doctor> {

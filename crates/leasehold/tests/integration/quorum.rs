@@ -7,7 +7,7 @@ use futures_util::future::join;
 use leasehold::config::DEFAULT_TTL;
 use leasehold::sim::{FaultStore, InjectedFault};
 use leasehold::{Clock, Code, Error, LeaseState, Leasehold, LockName, MemoryStore, Op, Quorum, Store, Token};
-use leasehold_core::{Claim, ClaimId, LockDelay, LockMode, Note, QueuePolicy, State};
+use leasehold_core::{Claim, ClaimId, ClaimKind, LockDelay, LockMode, Note, QueuePolicy, State};
 use tokio::time::sleep;
 
 use crate::support::{ms, paused, secs};
@@ -125,7 +125,7 @@ async fn minority_grants_are_released() {
         proposed: None,
         not_after: None,
     };
-    assert!(host.quorum.claim(&claim).await.is_err());
+    assert!(host.quorum.claim(&claim, ClaimKind::Ordinary).await.is_err());
     sleep(secs(5)).await;
     assert_eq!(nodes.holder_count("x").await, 0, "the minority grants are released");
 }
@@ -319,16 +319,16 @@ async fn claim_being_rolled_back_is_not_reused() {
         proposed: None,
         not_after: None,
     };
-    let first = quorum.claim(&claim).await.unwrap().state;
+    let first = quorum.claim(&claim, ClaimKind::Ordinary).await.unwrap().state;
     assert!(matches!(first, State::Waiting { .. }), "{first:?}");
     lease.release().await.unwrap();
     // The lock is free now, but the two grants that are being released must not count towards a majority.
-    let again = quorum.claim(&claim).await.unwrap().state;
+    let again = quorum.claim(&claim, ClaimKind::Ordinary).await.unwrap().state;
     assert_eq!(again, State::Spent, "a claim that is being released must not be reused");
     sleep(secs(5)).await;
     assert_eq!(nodes.holder_count("x").await, 0, "nothing is left");
     let anew = Claim { id: ClaimId::random().unwrap(), ..claim };
-    let granted = quorum.claim(&anew).await.unwrap().state;
+    let granted = quorum.claim(&anew, ClaimKind::Ordinary).await.unwrap().state;
     assert!(matches!(granted, State::Granted(_)), "{granted:?}");
     paused::settle().await;
     assert_eq!(nodes.holder_count("x").await, 5);

@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{
-    Claim, ClaimId, ClaimStatus, LockName, Op, Owner, QueuePolicy, Release, ReleaseMode, Renew, Renewal,
-    Result, ServerTime, State,
+    Claim, ClaimId, ClaimKind, ClaimStatus, LockName, Op, Owner, QueuePolicy, Release, ReleaseMode, Renew,
+    Renewal, Result, ServerTime, State,
 };
 
 use crate::backend::{Backend, Key, Kind, Timing, Write};

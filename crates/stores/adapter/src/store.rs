@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join;
-use leasehold_core::store_support::{ClaimKind, never_connected};
+use leasehold_core::store_support::never_connected;
 use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
-    Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult,
-    Op, Owner, Queueing, Reach, Record, RecordId, RecordPage, RecordScan, Release, ReleaseMode, Renew,
-    Renewal, Result, ServerTime, Snapshot, Store, Sweeper, Swept, TokenSource, Unsupported,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimKind, ClaimStatus, Clock, Cursor, Doctor, Error,
+    Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome,
+    OnResult, Op, Owner, Queueing, Reach, Record, RecordId, RecordPage, RecordScan, Release, ReleaseMode,
+    Renew, Renewal, Result, ServerTime, Snapshot, Store, Sweeper, Swept, TokenSource, Unsupported,
 };
 
 use crate::backend::{Backend, Timing};
@@ -86,16 +86,8 @@ impl<B: Backend> Store for Adapter<B> {
         self.client().link.backend.failover_ttl()
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        ops::claim(self.client(), claim, ClaimKind::Ordinary).await
-    }
-
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        ops::claim(self.client(), claim, ClaimKind::SlowLink(allowance)).await
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        ops::claim(self.client(), claim, ClaimKind::Woken).await
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        ops::claim(self.client(), claim, kind).await
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::store_support::{ClaimKind, Lookup, PROCESS_VARIABLES, never_connected};
+use leasehold_core::store_support::{Lookup, PROCESS_VARIABLES, never_connected};
 use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Cursor, Doctor, Error, Expiry,
-    Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome, OnResult,
-    Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result, ServerTime,
-    Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, TokenSource, Wake, Watch,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimKind, ClaimStatus, Clock, Cursor, Doctor, Error,
+    Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome,
+    OnResult, Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew, Renewal, Result,
+    ServerTime, Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, TokenSource, Wake, Watch,
 };
 
 use crate::config::Settings;
@@ -43,27 +43,16 @@ impl EtcdStore {
     ///
     /// Returns an error if the URL is invalid or a file that it names cannot be read.
     pub fn open(url: &StoreUrl) -> Result<Self> {
-        Self::open_with(url, Clock::system())
+        Self::open_with(url, Clock::system(), PROCESS_VARIABLES)
     }
 
-    /// Like [`open`](Self::open), but uses `clock`. Lease expiry still depends only on the cluster.
+    /// Like [`open`](Self::open), but uses `clock` and `variables`. Lease expiry still depends only on the cluster.
     ///
     /// # Errors
     ///
     /// Same as [`open`](Self::open).
-    pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<Self> {
-        Self::open_with_variables(url, clock, PROCESS_VARIABLES)
-    }
-
-    /// Like [`open_with`](Self::open_with), with a caller's variables in place of those of this process.
-    #[doc(hidden)]
-    pub fn open_with_variables(url: &StoreUrl, clock: Clock, variables: Lookup<'_>) -> Result<Self> {
+    pub fn open_with(url: &StoreUrl, clock: Clock, variables: Lookup<'_>) -> Result<Self> {
         Ok(Self(Arc::new(Context::new(Settings::parse(url, variables)?, clock)?)))
-    }
-
-    async fn submit(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
-        let request = ClaimRequest { kind, ..ClaimRequest::new(&self.0, claim) };
-        request.public_result(&self.0, submit_claim(&self.0, &request).await)
     }
 }
 
@@ -87,16 +76,9 @@ impl Store for EtcdStore {
         }
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.submit(claim, ClaimKind::Ordinary).await
-    }
-
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        self.submit(claim, ClaimKind::SlowLink(allowance)).await
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.submit(claim, ClaimKind::Woken).await
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        let request = ClaimRequest { kind, ..ClaimRequest::new(&self.0, claim) };
+        request.public_result(&self.0, submit_claim(&self.0, &request).await)
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
@@ -169,7 +151,7 @@ impl Store for EtcdStore {
         Some(self)
     }
 
-    async fn doubt(&self) -> SuspectedLoss {
+    async fn suspected_loss(&self) -> SuspectedLoss {
         self.0.conn.suspected_loss().await
     }
 

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::{Lookup, PROCESS_VARIABLES, Patience};
+use leasehold_core::store_support::{Lookup, Patience};
 use leasehold_core::{Clock, Result, Scheme, StoreUrl, UrlError};
 
 use crate::config::{DEFAULT_PORT, MAX_TTL, Settings};
@@ -44,13 +44,7 @@ impl RedisNodes {
     ///
     /// Returns an error if the URL is invalid (for example, if it lists a server twice) or a file that it
     /// names cannot be read.
-    pub fn open_with(url: &StoreUrl, clock: &Clock) -> Result<Self> {
-        Self::open_with_variables(url, clock, PROCESS_VARIABLES)
-    }
-
-    /// Like [`open_with`](Self::open_with), with a caller's variables in place of those of this process.
-    #[doc(hidden)]
-    pub fn open_with_variables(url: &StoreUrl, clock: &Clock, variables: Lookup<'_>) -> Result<Self> {
+    pub fn open_with(url: &StoreUrl, clock: &Clock, variables: Lookup<'_>) -> Result<Self> {
         // Destructured in full, so that a new URL field causes a compile error here.
         let StoreUrl { scheme, user, password, hosts, path, options } = url;
         let node_scheme = match scheme {
@@ -122,11 +116,12 @@ impl RedisNodes {
 #[cfg(test)]
 mod tests {
     use leasehold_core::Code;
+    use leasehold_core::store_support::PROCESS_VARIABLES;
 
     use super::*;
 
     fn parse(text: &str) -> Result<RedisNodes> {
-        RedisNodes::open_with(&text.parse().unwrap(), &Clock::system())
+        RedisNodes::open_with(&text.parse().unwrap(), &Clock::system(), PROCESS_VARIABLES)
     }
 
     #[test]

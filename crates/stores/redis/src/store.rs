@@ -7,10 +7,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::store_support::{Lookup, PROCESS_VARIABLES, never_connected};
 use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Combined, Cursor, Direct, Doctor,
-    Error, Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind,
-    MarkerOutcome, OnResult, Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode, Renew,
-    Renewal, Result, ServerTime, Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, TokenSource, Wake,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimKind, ClaimStatus, Clock, Combined, Cursor,
+    Direct, Doctor, Error, Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker,
+    MarkerKind, MarkerOutcome, OnResult, Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode,
+    Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, TokenSource, Wake,
 };
 
 use crate::config::{Settings, Topology};
@@ -34,26 +34,20 @@ impl RedisStore {
     ///
     /// Returns an error if the URL is invalid or a file that it names cannot be read.
     pub fn open(url: &StoreUrl) -> Result<Self> {
-        Self::open_with(url, Clock::system())
+        Self::open_with(url, Clock::system(), PROCESS_VARIABLES)
     }
 
-    /// Like [`open`](Self::open), but times waits with `clock`. Lease expiry still depends only on the
-    /// server's clock.
+    /// Like [`open`](Self::open), but times waits with `clock`, and reads `variables` instead of the environment. Lease
+    /// expiry still depends only on the server's clock.
     ///
     /// # Errors
     ///
     /// Same as [`open`](Self::open).
-    pub fn open_with(url: &StoreUrl, clock: Clock) -> Result<Self> {
-        Self::open_with_variables(url, clock, PROCESS_VARIABLES)
-    }
-
-    /// Like [`open_with`](Self::open_with), with a caller's variables in place of those of this process.
-    #[doc(hidden)]
-    pub fn open_with_variables(url: &StoreUrl, clock: Clock, variables: Lookup<'_>) -> Result<Self> {
+    pub fn open_with(url: &StoreUrl, clock: Clock, variables: Lookup<'_>) -> Result<Self> {
         Self::new(Settings::parse(url, variables)?, &Dialer::default(), None, clock)
     }
 
-    /// Like [`open_with`](Self::open_with), but opens connections through `dial`.
+    /// Like [`open`](Self::open), but times waits with `clock` and opens connections through `dial`.
     ///
     /// # Errors
     ///
@@ -97,20 +91,19 @@ impl Store for RedisStore {
         self.0.settings.layout.option()
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        // A detached lease whose direct attempt found no connection comes here, and not in a batch.
-        self.0.open_direct_if_wanted();
-        self.0.acquire(claim, Submission::Ordinary).await
-    }
-
-    /// A claim and a renewal take one round trip each, so the usual entry and grant last long enough. Subscribing takes
-    /// several, so the waiter polls instead.
-    async fn claim_with_allowance(&self, claim: &Claim, _allowance: Duration) -> Result<ClaimStatus> {
-        self.0.acquire(claim, Submission::Polling).await
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.0.acquire(claim, Submission::Woken).await
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        let submission = match kind {
+            ClaimKind::Ordinary => {
+                // A detached lease whose direct attempt found no connection comes here, and not in a batch.
+                self.0.open_direct_if_wanted();
+                Submission::Ordinary
+            }
+            // A claim and a renewal take one round trip each, so the usual entry and grant last long enough.
+            // Subscribing takes several, so the waiter polls instead.
+            ClaimKind::SlowLink(_) => Submission::Polling,
+            ClaimKind::Woken => Submission::Woken,
+        };
+        self.0.acquire(claim, submission).await
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
@@ -193,7 +186,7 @@ impl Store for RedisStore {
         if self.0.allows_combined() { Some(&*self.0) } else { None }
     }
 
-    async fn doubt(&self) -> SuspectedLoss {
+    async fn suspected_loss(&self) -> SuspectedLoss {
         self.0.router.suspected_loss().await
     }
 

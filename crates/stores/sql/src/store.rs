@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
-use leasehold_core::store_support::{ClaimKind, never_connected};
+use leasehold_core::store_support::never_connected;
 use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Combined, Cursor, Doctor, Error,
-    Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome,
-    MarkerTransactions, OnResult, Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode,
-    Removal, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, Swept,
-    TokenSource, UnlessMarked, Wake, Watch,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimKind, ClaimStatus, Clock, Combined, Cursor,
+    Doctor, Error, Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind,
+    MarkerOutcome, MarkerTransactions, OnResult, Op, Owner, Queueing, Reach, Record, RecordId, Release,
+    ReleaseMode, Removal, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreUrl, SuspectedLoss,
+    Sweeper, Swept, TokenSource, UnlessMarked, Wake, Watch,
 };
 
 use crate::conn::Client;
@@ -142,16 +142,8 @@ impl<D: Database> Store for SqlStore<D> {
         }
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.send_claim(claim, ClaimKind::Ordinary, false).await
-    }
-
-    async fn claim_with_allowance(&self, claim: &Claim, allowance: Duration) -> Result<ClaimStatus> {
-        self.send_claim(claim, ClaimKind::SlowLink(allowance), false).await
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.send_claim(claim, ClaimKind::Woken, false).await
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        self.send_claim(claim, kind, false).await
     }
 
     // `persist` has nothing to do: these are ordinary claims until `release_settled` omits their tombstones.
@@ -246,7 +238,7 @@ impl<D: Database> Store for SqlStore<D> {
         self.context().shortcuts.as_ref().map(|_| self as _)
     }
 
-    async fn doubt(&self) -> SuspectedLoss {
+    async fn suspected_loss(&self) -> SuspectedLoss {
         self.client().pool.suspected_loss().await
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    Claim, ClaimId, Clock, LockMode, LockName, Note, QueuePolicy, ReleaseMode, State, Store,
+    Claim, ClaimId, ClaimKind, Clock, LockMode, LockName, Note, QueuePolicy, ReleaseMode, State, Store,
 };
 use leasehold_sqlite::SqliteStore;
 
@@ -37,7 +37,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             proposed: None,
             not_after: None,
         };
-        if let State::Granted(_) = store.claim(&claim).await?.state {
+        if let State::Granted(_) = store.claim(&claim, ClaimKind::Ordinary).await?.state {
             pairs += 1;
         }
         store.release(&claim.name, claim.id, ReleaseMode::Open).await?;

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{
-    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimStatus, Clock, Combined, Cursor, Doctor, Error,
-    Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind, MarkerOutcome,
-    MarkerTransactions, OnResult, Op, Owner, Queueing, Reach, Record, RecordId, Release, ReleaseMode,
-    Removal, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreUrl, SuspectedLoss, Sweeper, Swept,
-    TokenSource, UnlessMarked, WaiterRegistry, Watch,
+    BatchResult, Capabilities, Check, Claim, ClaimId, ClaimKind, ClaimStatus, Clock, Combined, Cursor,
+    Doctor, Error, Expiry, Fencing, Ledger, LivenessHandle, LockModeSupport, LockName, Marker, MarkerKind,
+    MarkerOutcome, MarkerTransactions, OnResult, Op, Owner, Queueing, Reach, Record, RecordId, Release,
+    ReleaseMode, Removal, Renew, Renewal, Result, ServerTime, Snapshot, Store, StoreUrl, SuspectedLoss,
+    Sweeper, Swept, TokenSource, UnlessMarked, WaiterRegistry, Watch,
 };
 
 use crate::config::Settings;
@@ -131,12 +130,8 @@ impl Store for SqliteStore {
         }
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        acquire::claim(self.client(), claim, ClaimKind::Ordinary, self.1).await
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        acquire::claim(self.client(), claim, ClaimKind::Woken, self.1).await
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        acquire::claim(self.client(), claim, kind.without_allowance(), self.1).await
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {
@@ -192,7 +187,7 @@ impl Store for SqliteStore {
         Some(self)
     }
 
-    async fn doubt(&self) -> SuspectedLoss {
+    async fn suspected_loss(&self) -> SuspectedLoss {
         self.0.watcher.files_replaced(self.client()).await;
         // The renewal that follows gives a definite answer at once, so holders need no warning before it.
         SuspectedLoss::Cut

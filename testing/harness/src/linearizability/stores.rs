@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use leasehold::{Clock, MemoryStore, Quorum, Store};
 use leasehold_conformance::{Chaos, Check, FaultRates};
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_etcd::EtcdStore;
 use leasehold_mysql::MySqlStore;
 use leasehold_postgres::PostgresStore;
@@ -71,7 +72,7 @@ pub fn cluster() -> Result<impl Backend, StartError> {
 pub fn redis_with_faults() -> Result<impl Backend, StartError> {
     let server = Redis::default().start()?;
     let open = move |seed, clock: Clock| {
-        let store = RedisStore::open_with(&run_url(&server, seed).parse()?, clock)?;
+        let store = RedisStore::open_with(&run_url(&server, seed).parse()?, clock, PROCESS_VARIABLES)?;
         Ok(Arc::new(store) as Arc<dyn Store>)
     };
     Ok(RemoteWithFaults::new("redis with faults", open, CONCURRENCY))
@@ -103,7 +104,7 @@ pub fn etcd_with_faults() -> Result<impl Backend, StartError> {
     let server = Etcd::default().start()?;
     let open = move |seed, clock: Clock| {
         let url = format!("{}/run{seed}", etcd_url(&server)).parse()?;
-        Ok(Arc::new(EtcdStore::open_with(&url, clock)?) as Arc<dyn Store>)
+        Ok(Arc::new(EtcdStore::open_with(&url, clock, PROCESS_VARIABLES)?) as Arc<dyn Store>)
     };
     Ok(RemoteWithFaults::new("etcd with faults", open, CONCURRENCY).ttl(ETCD_TTL))
 }
@@ -128,7 +129,7 @@ pub fn zookeeper_with_faults() -> Result<impl Backend, StartError> {
     let server = ZooKeeper::default().for_many_hosts().start()?;
     let open = move |seed, clock: Clock| {
         let url = format!("{}/run{seed}", zookeeper_url(&server)).parse()?;
-        Ok(Arc::new(ZooKeeperStore::open_with(&url, clock)?) as Arc<dyn Store>)
+        Ok(Arc::new(ZooKeeperStore::open_with(&url, clock, PROCESS_VARIABLES)?) as Arc<dyn Store>)
     };
     Ok(RemoteWithFaults::new("zookeeper with faults", open, CONCURRENCY).ttl(ZOOKEEPER_TTL))
 }
@@ -222,7 +223,7 @@ pub fn quorum() -> Result<impl Backend, StartError> {
 pub fn quorum_with_faults() -> Result<impl Backend, StartError> {
     let nodes = Nodes::start(5, &Redis::default())?;
     let open = move |seed: u64, clock: Clock| {
-        let opened = RedisNodes::open_with(&nodes.url(&run_query(seed)).parse()?, &clock)?;
+        let opened = RedisNodes::open_with(&nodes.url(&run_query(seed)).parse()?, &clock, PROCESS_VARIABLES)?;
         let rates =
             FaultRates { loses_reply: 20, loses_request: 10, refused: 10, late: (20, QUORUM_TTL / 4) };
         let two = [seed, seed / 5 + 1].map(|number| usize::try_from(number % 5).unwrap_or_default());

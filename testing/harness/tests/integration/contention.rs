@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold::Leasehold;
 use leasehold_conformance::direct::{claim, end, granted};
-use leasehold_core::{Claim, QueuePolicy, Store as _};
+use leasehold_core::{Claim, ClaimKind, QueuePolicy, Store as _};
 use leasehold_harness::servers::consensus::{Consensus, ConsensusKind};
 use leasehold_harness::servers::database::Database;
 use leasehold_harness::servers::or_skip;
@@ -56,7 +56,7 @@ async fn entry_of_a_slow_waiter_that_died_is_not_a_leak() {
     let held = claim("contended");
     let dead = Claim { turn: QueuePolicy::Any, ..claim("contended") };
     granted(&store, &held).await;
-    store.claim_with_allowance(&dead, Duration::from_secs(3)).await.unwrap();
+    store.claim(&dead, ClaimKind::SlowLink(Duration::from_secs(3))).await.unwrap();
     end(&store, &held).await;
     let plan = plan(true, 0, Duration::ZERO, Duration::ZERO, Duration::ZERO);
     let result = run_on(Some(&url), &plan, tempfile::tempdir().unwrap().path()).await.unwrap();

@@ -1,8 +1,7 @@
 //! The model's driver: it does what the machine asks, and decides nothing itself.
 
 use leasehold::bindings::claim_machine::{Input, Machine, Step, is_full};
-use leasehold_core::store_support::ClaimKind;
-use leasehold_core::{BootTime, Op, StoreError, StoreErrorKind, valid_until};
+use leasehold_core::{BootTime, ClaimKind, Op, StoreError, StoreErrorKind, valid_until};
 
 use super::Fault;
 use super::config::{Acquire, Caller, Mutant, TIMING, TTL};

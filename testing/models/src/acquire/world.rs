@@ -6,8 +6,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use leasehold::bindings::claim_machine::{Input, Machine, Step};
-use leasehold_core::store_support::ClaimKind;
-use leasehold_core::{BootTime, Counter, Moment, Queue, ServerTime};
+use leasehold_core::{BootTime, ClaimKind, Counter, Moment, Queue, ServerTime};
 
 use super::config::Acquire;
 use crate::claims::Id;

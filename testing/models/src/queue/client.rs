@@ -1,9 +1,8 @@
 //! A queued client: when it polls, how it handles responses, and how long its silence may block others.
 
-use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{
-    BootTime, Claim, Grant, LONG_WAIT, LockMode, Note, QueueEntry, QueuePolicy, Readiness, ReleaseMode,
-    Renewal, SHORT_GRANT, State, Tenure, Token, Verdict, WAITER_TTL, Watch, admit, valid_until,
+    BootTime, Claim, ClaimKind, Grant, LONG_WAIT, LockMode, Note, QueueEntry, QueuePolicy, Readiness,
+    ReleaseMode, Renewal, SHORT_GRANT, State, Tenure, Token, Verdict, WAITER_TTL, Watch, admit, valid_until,
 };
 
 use super::config::{RETRY_DELAY, in_millis};

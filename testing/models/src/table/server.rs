@@ -4,10 +4,9 @@
 
 use std::time::Duration;
 
-use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{
-    BootTime, Claim, ClaimId, Counter, Moment, Note, Queue, Rejection, ReleaseMode, Renewal, ServerTime,
-    State, Tenure, Token,
+    BootTime, Claim, ClaimId, ClaimKind, Counter, Moment, Note, Queue, Rejection, ReleaseMode, Renewal,
+    ServerTime, State, Tenure, Token,
 };
 
 use super::truth::{Truth, holder, is_queued};

@@ -2,7 +2,7 @@
 //!
 //! The statements that join and release are not modelled separately. They write what a transaction would, or nothing.
 
-use leasehold_core::{Claim, Counter, Queue, State, Token};
+use leasehold_core::{Claim, ClaimKind, Counter, Queue, State, Token};
 
 use super::server::{Operation, Request, Response, Rows, Stage, moment};
 use super::truth::{holder, is_waiting};
@@ -108,7 +108,8 @@ impl Table {
         let at = moment(read.now);
         let rows = &mut world.rows;
         let mut own = Queue { members: rows.queue.members[..1].to_vec(), ..Queue::default() };
-        let state = own.claim_when_woken(at, &claims::claim(id, self.ttl), &mut rows.counter, None);
+        let state =
+            ClaimKind::Woken.submit(&mut own, at, &claims::claim(id, self.ttl), &mut rows.counter, None);
         let Ok(State::Granted(grant)) = state else { return };
         rows.queue.members[0] = own.members.remove(0);
         rows.written = at.boot;

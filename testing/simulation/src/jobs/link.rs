@@ -10,8 +10,9 @@ use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::wrapper::Wrapper;
 use leasehold_core::{
-    Claim, ClaimId, ClaimStatus, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, MarkerTransactions,
-    OnResult, Op, Record, RecordId, Release, Result, State, Store, StoreError, StoreErrorKind,
+    Claim, ClaimId, ClaimKind, ClaimStatus, Ledger, LockName, Marker, MarkerKind, MarkerOutcome,
+    MarkerTransactions, OnResult, Op, Record, RecordId, Release, Result, State, Store, StoreError,
+    StoreErrorKind,
 };
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -232,9 +233,9 @@ impl Wrapper for Link {
         self.send(op, request).await
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
         let request = async {
-            let status = self.world.store.claim(claim).await?;
+            let status = self.world.store.claim(claim, kind).await?;
             if claim.succeeds.is_some() && matches!(status.state, State::Granted(_)) {
                 self.count(Event::PlaceholderTakenOver);
                 self.reach(Milestone::TookOver);
@@ -246,10 +247,6 @@ impl Wrapper for Link {
             self.count(Event::PlaceholderRefused);
         }
         Ok(status)
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.around(Op::Claim, Some(&claim.name), self.world.store.claim_when_woken(claim)).await
     }
 
     /// Sends each claim as an ordinary request, because a batch reports its results before they have travelled.

@@ -8,9 +8,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
-    Capabilities, Claim, ClaimId, ClaimStatus, Clock, Cursor, Direct, Grant, Ledger, LockName, Marker,
-    MarkerKind, MarkerOutcome, Op, Record, RecordId, Release, Result, ServerTime, Store, Sweeper, Swept,
-    Unsupported,
+    Capabilities, Claim, ClaimId, Clock, Cursor, Direct, Grant, Ledger, LockName, Marker, MarkerKind,
+    MarkerOutcome, Op, Record, RecordId, Release, Result, ServerTime, Store, Sweeper, Swept, Unsupported,
 };
 
 use super::clock::FakeClock;
@@ -157,10 +156,6 @@ impl leasehold_core::wrapper::Wrapper for Synced {
         Capabilities { together: all.together && !self.apart, ..all }
     }
 
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.around(Op::Claim, Some(&claim.name), self.store.claim_when_woken(claim)).await
-    }
-
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
         let mut moves = self.clock.moves();
         let changed = self.store.changed(name, since);
@@ -296,10 +291,6 @@ impl leasehold_core::wrapper::Wrapper for Settled {
         let response = request.await;
         self.in_flight.wait_until_idle().await;
         response
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.around(Op::Claim, Some(&claim.name), self.store.claim_when_woken(claim)).await
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {

@@ -423,9 +423,9 @@ impl<'a> Reader<'a> {
             return Ok(loaded.config.clone());
         }
         let used = RefCell::new(Vec::new());
-        let config = Arc::new(Config::load_with_variables(settings::overrides(global), &|name| {
+        let config = Arc::new(Config::load_with(settings::overrides(global), &|name| {
             used.borrow_mut().push((name.to_owned(), variables.get(name)));
-            variables.get(name)
+            variables.get(name).map(Into::into).or_else(|| std::env::var_os(name))
         })?);
         self.config = Some(LoadedConfig { config: config.clone(), flags, variables: used.into_inner() });
         Ok(config)

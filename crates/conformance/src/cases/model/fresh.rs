@@ -3,7 +3,7 @@
 //! The contract leaves open how long a fresh lease outlasts its TTL, and whether its id is spent afterwards. So a
 //! run renews, persists or releases each fresh lease before time passes, and forgets its id once it has ended.
 
-use leasehold_core::{Claim, State, Store};
+use leasehold_core::{Claim, ClaimKind, State, Store};
 
 use super::Pair;
 use super::steps::{AfterGrant, ClaimParams};
@@ -22,7 +22,7 @@ impl Pair<'_> {
         let results = self.ctx.one.fresh(&claims).await?;
         for (((slot, _, after), claim), one) in batch.iter().zip(claims).zip(results) {
             let granted = matches!(&one, Ok(status) if matches!(status.state, State::Granted(_)));
-            let model = self.model.claim(&claim).await;
+            let model = self.model.claim(&claim, ClaimKind::Ordinary).await;
             self.put(*slot, claim.clone());
             self.compare_responses(*slot, &claim, false, (one, model))?;
             if let Some(submitted) = self.slots.get_mut(slot).filter(|_| granted) {

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::store_support::ClaimKind;
-use leasehold_core::{BootTime, Error, WAITER_TTL, fault};
+use leasehold_core::{BootTime, ClaimKind, Error, WAITER_TTL, fault};
 
 use super::allowance::ClaimLatency;
 use super::blocker::{Blocker, HOLDERLESS_DELAY, Holderless};

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::store_support::ClaimKind;
-use leasehold_core::{BootTime, Error};
+use leasehold_core::{BootTime, ClaimKind, Error};
 
 use super::blocker::Blocker;
 use super::id::Record;

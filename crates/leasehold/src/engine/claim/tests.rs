@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fastrand::Rng;
-use leasehold_core::store_support::ClaimKind;
-use leasehold_core::{BootTime, Op, SHORT_GRANT, StoreError, StoreErrorKind, WAITER_TTL};
+use leasehold_core::{BootTime, ClaimKind, Op, SHORT_GRANT, StoreError, StoreErrorKind, WAITER_TTL};
 
 use super::blocker::{HOLDERLESS_DELAY, HOLDERLESS_LIMIT, UNEXPLAINED_LIMIT};
 use super::policy::{Kind, OnBusy, Outlasts, Policy, Timing};

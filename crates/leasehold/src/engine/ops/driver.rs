@@ -4,10 +4,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{
-    BatchResult, BootTime, Busy, Claim, ClaimId, ClaimStatus, Cursor, Error, Grant, Lost, LostReason, Note,
-    Op, ReleaseMode, Renew, Result, State, StoreError, StoreErrorKind, WAITER_TTL, fault,
+    BatchResult, BootTime, Busy, Claim, ClaimId, ClaimKind, ClaimStatus, Cursor, Error, Grant, Lost,
+    LostReason, Note, Op, ReleaseMode, Renew, Result, State, StoreError, StoreErrorKind, WAITER_TTL, fault,
 };
 
 use crate::engine::claim::policy::{Outage, Policy};
@@ -163,15 +162,10 @@ impl Driver {
                 *held = None;
             }
             claims.iter_mut().for_each(|claim| claim.not_after = engine.not_after());
-            let standing = match (&claims[..], kind) {
-                ([claim], ClaimKind::Ordinary) => store.claim(claim).await?,
-                ([claim], ClaimKind::SlowLink(allowance)) => {
-                    store.claim_with_allowance(claim, allowance).await?
-                }
-                ([claim], ClaimKind::Woken) => store.claim_when_woken(claim).await?,
-                (set, _) => return store.claim_all(set).await,
-            };
-            Ok(BatchResult::All(vec![standing]))
+            match &claims[..] {
+                [claim] => Ok(BatchResult::All(vec![store.claim(claim, kind).await?])),
+                set => store.claim_all(set).await,
+            }
         };
         match engine.call(Op::Claim, Some(&name), timeout, engine.with_room_for(1, request)).await {
             Ok(BatchResult::All(statuses)) => self.on_statuses(statuses.into_iter().enumerate()),

@@ -9,8 +9,8 @@ use futures_util::future::{join, join_all};
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::store_support::{claim_each, release_each};
 use leasehold_core::{
-    BootTime, Claim, ClaimId, ClaimStatus, LockName, OnResult, Op, Release, ReleaseMode, Result, Store as _,
-    Token,
+    BootTime, Claim, ClaimId, ClaimKind, ClaimStatus, LockName, OnResult, Op, Release, ReleaseMode, Result,
+    Store as _, Token,
 };
 use tokio::sync::mpsc::{self, UnboundedSender};
 
@@ -32,7 +32,9 @@ impl Quorum {
                     self.0.unreleased.sending(claim, now);
                     by_timeout.entry(self.timeout_for(claim.ttl)).or_default().push((at, proposal));
                 }
-                None => alone.push(async move { on_result(at, self.claim(claim).await) }),
+                None => {
+                    alone.push(async move { on_result(at, self.claim(claim, ClaimKind::Ordinary).await) })
+                }
             }
         }
         let mut votes = Vec::with_capacity(claims.len());

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
-    BootTime, Claim, ClaimId, ClaimStatus, Clock, Error, ErrorDetail, LockName, Op, Rejection, Result,
-    ServerTime, Store, StoreError, StoreErrorKind, Token, fault,
+    BootTime, Claim, ClaimId, ClaimKind, ClaimStatus, Clock, Error, ErrorDetail, LockName, Op, Rejection,
+    Result, ServerTime, Store, StoreError, StoreErrorKind, Token, fault,
 };
 
 /// Tolerance for clock resolution, added to the usual one percent for drift.
@@ -95,7 +95,7 @@ impl Node {
     /// Sends a claim. If the node finds it late, its clock may have jumped ahead, so this reads the clock. Otherwise the
     /// deadline of every later claim would be too early as well.
     pub(super) async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        let result = self.store.claim(claim).await;
+        let result = self.store.claim(claim, ClaimKind::Ordinary).await;
         if let Err(Error::Store(error)) = &result
             && let Error::Store(late) = Rejection::Late.into_error(&self.name, claim)
             && error.message == late.message

@@ -10,7 +10,9 @@ use leasehold::config::{DEFAULT_TIMEOUT, DEFAULT_TTL};
 use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{Error, Event, LeaseState, LostReason, MemoryStore, Op, Store, StoreError, StoreErrorKind};
 use leasehold_core::store_support::claim_each;
-use leasehold_core::{Claim, ClaimStatus, OnResult, ReleaseMode, SHORT_GRANT, State, SuspectedLoss};
+use leasehold_core::{
+    Claim, ClaimKind, ClaimStatus, OnResult, ReleaseMode, SHORT_GRANT, State, SuspectedLoss,
+};
 
 use crate::support::log::logged_client;
 use crate::support::simulated::{queued, settle, timed, within};
@@ -347,17 +349,13 @@ impl leasehold_core::wrapper::Wrapper for Revoking {
         &self.0
     }
 
-    async fn claim(&self, claim: &Claim) -> leasehold::Result<ClaimStatus> {
-        let status = self.0.claim(claim).await?;
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> leasehold::Result<ClaimStatus> {
+        let status = self.0.claim(claim, kind).await?;
         if status.state == State::Spent {
             return Ok(status);
         }
         self.0.release(&claim.name, claim.id, ReleaseMode::Open).await?;
         Err(StoreError::new(StoreErrorKind::Unavailable, Op::Claim, self).into())
-    }
-
-    async fn claim_with_allowance(&self, claim: &Claim, _: Duration) -> leasehold::Result<ClaimStatus> {
-        Store::claim(self, claim).await
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {

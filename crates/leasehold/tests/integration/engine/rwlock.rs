@@ -1,13 +1,12 @@
 //! Read-write lock guarantees, including upgrades.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use leasehold::config::{DEFAULT_TIMEOUT, DEFAULT_TTL};
 use leasehold::sim::{FaultStore, InjectedFault, Sim};
 use leasehold::{Error, Event, Lease, Leasehold, LockMode, LostReason, MemoryStore, Op, RwLock};
-use leasehold_core::{Claim, ClaimStatus, State, Store};
+use leasehold_core::{Claim, ClaimKind, ClaimStatus, State, Store};
 use tokio::time::sleep;
 
 use crate::support::log::{Log, logged_client};
@@ -248,11 +247,11 @@ async fn upgrade_does_not_recreate_a_lost_lease() {
         proposed: None,
         not_after: None,
     };
-    assert_eq!(empty_store.claim(&claim).await.unwrap().state, State::Spent);
+    assert_eq!(empty_store.claim(&claim, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
     let snapshot = empty_store.inspect(ticket.name()).await.unwrap();
     assert!(snapshot.holders.is_empty() && snapshot.waiters.is_empty());
     assert!(
-        matches!(clients.store.claim(&claim).await.unwrap().state, State::Granted(_)),
+        matches!(clients.store.claim(&claim, ClaimKind::Ordinary).await.unwrap().state, State::Granted(_)),
         "a held lease is upgraded"
     );
 }
@@ -342,7 +341,7 @@ impl Detour {
     /// Delivers the claim that was held. It must be less than 5 s old, or the store refuses it for its age alone.
     async fn deliver(&self) {
         let claim = self.claims.lock().unwrap().remove(0);
-        drop(self.faults.store().claim(&claim).await);
+        drop(self.faults.store().claim(&claim, ClaimKind::Ordinary).await);
     }
 }
 
@@ -354,13 +353,9 @@ impl leasehold_core::wrapper::Wrapper for Detour {
         &*self.faults
     }
 
-    async fn claim(&self, claim: &Claim) -> leasehold::Result<ClaimStatus> {
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> leasehold::Result<ClaimStatus> {
         self.claims.lock().unwrap().push(claim.clone());
-        Store::claim(&*self.faults, claim).await
-    }
-
-    async fn claim_with_allowance(&self, claim: &Claim, _: Duration) -> leasehold::Result<ClaimStatus> {
-        Store::claim(self, claim).await
+        Store::claim(&*self.faults, claim, kind).await
     }
 }
 

@@ -1,14 +1,13 @@
 //! An error that no list knows is retried, and never lets work run without its lock.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use leasehold::backend::{Store, async_trait};
 use leasehold::config::DEFAULT_TIMEOUT;
 use leasehold::{Code, ErrorDetail, Held, Leasehold, MemoryStore, Op, StoreError, StoreErrorKind};
 use leasehold_core::store_support::claim_each;
 use leasehold_core::wrapper::Wrapper;
-use leasehold_core::{Claim, ClaimStatus, OnResult};
+use leasehold_core::{Claim, ClaimKind, ClaimStatus, OnResult};
 use tokio::time::sleep;
 
 use crate::support::{display_inner, paused, secs};
@@ -42,21 +41,17 @@ impl Wrapper for Proxied {
         &self.0
     }
 
-    async fn claim(&self, claim: &Claim) -> leasehold::Result<ClaimStatus> {
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> leasehold::Result<ClaimStatus> {
         let unknown = StoreError::new(StoreErrorKind::Unexpected, Op::Claim, self).code(Code::UNRECOGNIZED);
         let reply = *self.1.lock().unwrap();
         let error = match reply {
-            Reply::Normal => return self.0.claim(claim).await,
+            Reply::Normal => return self.0.claim(claim, kind).await,
             Reply::Unknown => unknown.unknown(),
             Reply::UnknownAtLogin => unknown.detail(ErrorDetail::Connection { reason: "no".to_owned() }),
             Reply::ConnectionRefused => StoreError::new(StoreErrorKind::Unavailable, Op::Claim, self),
             Reply::Silence => std::future::pending().await,
         };
         Err(error.into())
-    }
-
-    async fn claim_with_allowance(&self, claim: &Claim, _: Duration) -> leasehold::Result<ClaimStatus> {
-        Store::claim(self, claim).await
     }
 
     async fn claim_fresh(&self, claims: &[Claim], on_result: OnResult<'_, ClaimStatus>) {

@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use leasehold::sim::FaultStore;
 use leasehold::{LockName, Result, Store};
 use leasehold_core::{
-    Claim, ClaimId, ClaimStatus, Direct, Grant, OnResult, QueuePolicy, Release, ReleaseMode, ServerTime,
-    State,
+    Claim, ClaimId, ClaimKind, ClaimStatus, Direct, Grant, OnResult, QueuePolicy, Release, ReleaseMode,
+    ServerTime, State,
 };
 
 use super::display_inner;
@@ -72,7 +72,7 @@ impl Direct for Spy {
     fn claim(&self, claim: &Claim, _: Duration) -> Option<Result<(Grant, ServerTime)>> {
         self.log("direct claim", 1);
         let claim = Claim { turn: QueuePolicy::Now, ..claim.clone() };
-        match pollster::block_on(Store::claim(&self.faults, &claim)) {
+        match pollster::block_on(Store::claim(&self.faults, &claim, ClaimKind::Ordinary)) {
             Ok(ClaimStatus { state: State::Granted(grant), server_time, .. }) => {
                 Some(Ok((grant, server_time?)))
             }

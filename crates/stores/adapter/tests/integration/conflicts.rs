@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_adapter::Timing;
-use leasehold_core::{Claim, Clock, QueuePolicy, ReleaseMode, Renew, Renewal, State, Store as _};
+use leasehold_core::{Claim, ClaimKind, Clock, QueuePolicy, ReleaseMode, Renew, Renewal, State, Store as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::flawed::Flawed;
@@ -25,12 +25,12 @@ async fn a_claim_that_cannot_join_responds_in_time_and_joins_later() {
     database.flaws.lock().unwrap().delay = Duration::from_millis(10);
     database.flaws.lock().unwrap().conflicts = 1000;
     let start = Instant::now();
-    assert!(matches!(client.claim(&waiter).await.unwrap().state, State::Waiting { .. }));
+    assert!(matches!(client.claim(&waiter, ClaimKind::Ordinary).await.unwrap().state, State::Waiting { .. }));
     assert!(start.elapsed() < 2 * SECOND, "{:?}", start.elapsed());
     assert!(client.inspect(&name()).await.unwrap().waiters.is_empty());
 
     database.flaws.lock().unwrap().conflicts = 0;
-    client.claim(&waiter).await.unwrap();
+    client.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
     assert_eq!(client.inspect(&name()).await.unwrap().waiters.len(), 1);
 }
 
@@ -41,7 +41,7 @@ async fn the_first_waiter_repeats_its_grant_without_a_pause() {
     let held = claim();
     let waiter = waiter();
     granted(&client, &held).await;
-    client.claim(&waiter).await.unwrap();
+    client.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
     client.release(&held.name, held.id, ReleaseMode::Open).await.unwrap();
     database.flaws.lock().unwrap().conflicts = 20;
     let start = Instant::now();
@@ -57,11 +57,11 @@ async fn only_a_few_waiters_of_a_long_queue_rewrite_it_for_a_longer_entry() {
     let waiters = [(); 40].map(|()| waiter());
     granted(&client, &claim()).await;
     for waiter in &waiters {
-        client.claim(waiter).await.unwrap();
+        client.claim(waiter, ClaimKind::Ordinary).await.unwrap();
     }
     let before = revision();
     for waiter in &waiters {
-        client.claim_with_allowance(waiter, 10 * SECOND).await.unwrap();
+        client.claim(waiter, ClaimKind::SlowLink(10 * SECOND)).await.unwrap();
     }
     assert_eq!(revision() - before, 4);
 }
@@ -78,7 +78,7 @@ async fn a_lone_waiter_on_a_slow_link_joins_right_after_a_renewal() {
     client.renew(&[Renew::first(&held, token)]).await.remove(0).unwrap();
     database.flaws.lock().unwrap().delay = SECOND * 3 / 4;
     let waiter = waiter();
-    database.client().claim(&waiter).await.unwrap();
+    database.client().claim(&waiter, ClaimKind::Ordinary).await.unwrap();
     database.flaws.lock().unwrap().delay = Duration::ZERO;
     assert_eq!(client.inspect(&name()).await.unwrap().waiters.len(), 1);
 }
@@ -103,7 +103,7 @@ async fn impatient_waiters_starve_neither_a_renewal_nor_the_release() {
             sleep(SECOND * index / 31).await;
             loop {
                 let waiter = waiter();
-                client.claim(&waiter).await.unwrap();
+                client.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
                 sleep(SECOND / 2).await;
                 let withdrawal = client.release(&waiter.name, waiter.id, ReleaseMode::Open);
                 timeout(8 * SECOND, withdrawal).await.expect("the withdrawal ends").unwrap();

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use leasehold_adapter::{Adapter, Foreign, Key, Kind, Timing};
 use leasehold_core::{
-    Claim, ClaimId, Clock, Code, Grant, Ledger, LockDelay, LockMode, LockName, Marker, MarkerKind, Note,
-    QueuePolicy, Record, RecordId, RecordKind, ReleaseMode, Renew, Renewal, State, Store, Sweeper,
+    Claim, ClaimId, ClaimKind, Clock, Code, Grant, Ledger, LockDelay, LockMode, LockName, Marker, MarkerKind,
+    Note, QueuePolicy, Record, RecordId, RecordKind, ReleaseMode, Renew, Renewal, State, Store, Sweeper,
 };
 use map::Map;
 
@@ -56,11 +56,11 @@ fn claim() -> Claim {
 }
 
 async fn state(client: &impl Store) -> State {
-    client.claim(&claim()).await.unwrap().state
+    client.claim(&claim(), ClaimKind::Ordinary).await.unwrap().state
 }
 
 async fn granted(client: &impl Store, claim: &Claim) -> Grant {
-    match client.claim(claim).await.unwrap().state {
+    match client.claim(claim, ClaimKind::Ordinary).await.unwrap().state {
         State::Granted(grant) => grant,
         other => panic!("not granted: {other:?}"),
     }
@@ -204,7 +204,7 @@ async fn waiters_keep_their_places_without_rewriting_the_lock() {
     granted(&client, &held).await;
     for round in 0..10 {
         for (ahead, waiter) in (1..).zip(&waiters) {
-            let state = client.claim(waiter).await.unwrap().state;
+            let state = client.claim(waiter, ClaimKind::Ordinary).await.unwrap().state;
             assert!(
                 matches!(state, State::Waiting { ahead: Some(it), .. } if it == ahead),
                 "{round}: {state:?}"
@@ -216,7 +216,7 @@ async fn waiters_keep_their_places_without_rewriting_the_lock() {
 
     // Another client's write keeps the refreshes, and the waiters that stop expire 2 s after their last.
     client.release(&held.name, held.id, ReleaseMode::Open).await.unwrap();
-    client.claim(&waiters[5]).await.unwrap();
+    client.claim(&waiters[5], ClaimKind::Ordinary).await.unwrap();
     assert_eq!(queued().await, 6);
     map.clock.advance(SECOND);
     assert_eq!(queued().await, 1);
@@ -231,12 +231,15 @@ async fn a_refresh_from_before_a_clock_step_never_shortens_a_lease() {
     let waiter = Claim { turn: QueuePolicy::Fifo, ..claim() };
     granted(&client, &claim()).await;
     for _ in 0..2 {
-        client.claim(&waiter).await.unwrap();
+        client.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
         map.clock.advance(SECOND);
     }
     map.clock.step_wall(-HOUR_MICROS);
     for _ in 0..25 {
-        assert!(matches!(client.claim(&waiter).await.unwrap().state, State::Waiting { .. }));
+        assert!(matches!(
+            client.claim(&waiter, ClaimKind::Ordinary).await.unwrap().state,
+            State::Waiting { .. }
+        ));
         map.clock.advance(SECOND);
     }
     map.clock.advance(10 * SECOND);

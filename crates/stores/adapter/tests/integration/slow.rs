@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold_adapter::{Adapter, Timing};
 use leasehold_core::{
-    Claim, Clock, LONG_WAIT, LockName, QueuePolicy, ReleaseMode, Renew, Renewal, State, Store as _,
+    Claim, ClaimKind, Clock, LONG_WAIT, LockName, QueuePolicy, ReleaseMode, Renew, Renewal, State, Store as _,
 };
 use tokio::time::Instant;
 
@@ -45,7 +45,7 @@ async fn a_dead_connection_is_replaced_at_the_timeout_by_one_new_one() {
     let claims: Vec<_> =
         (0..10).map(|n| Claim { name: LockName::parse(&format!("n{n}")).unwrap(), ..claim() }).collect();
     let start = Instant::now();
-    let results = join_all(claims.iter().map(|claim| client.claim(claim))).await;
+    let results = join_all(claims.iter().map(|claim| client.claim(claim, ClaimKind::Ordinary))).await;
     assert!(results.iter().all(Result::is_err));
     assert!(start.elapsed() < 2 * SECOND, "{:?}", start.elapsed());
     granted(&client, &claims[0]).await;
@@ -153,7 +153,7 @@ async fn a_slow_request_postpones_a_waiters_priority_by_its_own_duration() {
         database.flaws.lock().unwrap().write_delay = delay;
         granted(&client, &holder).await;
         database.flaws.lock().unwrap().write_delay = Duration::ZERO;
-        client.claim(&Claim { turn: QueuePolicy::Any, ..claim() }).await.unwrap();
+        client.claim(&Claim { turn: QueuePolicy::Any, ..claim() }, ClaimKind::Ordinary).await.unwrap();
         tokio::time::sleep(waited).await;
         client.release(&name(), holder.id, ReleaseMode::Open).await.unwrap();
         let newcomer = state(&database.client()).await;

@@ -8,10 +8,10 @@ pub(crate) mod fresh;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use leasehold_core::store_support::{ClaimKind, claim_status, mode_conflict};
+use leasehold_core::store_support::{claim_status, mode_conflict};
 use leasehold_core::{
-    BootTime, Claim, ClaimStatus, Grant, LockDelay, Op, QueuePolicy, Rejection, Result as StoreResult,
-    SHORT_GRANT, State, StoreErrorKind, Verdict, WAITER_TTL, admit, fault,
+    BootTime, Claim, ClaimKind, ClaimStatus, Grant, LockDelay, Op, QueuePolicy, Rejection,
+    Result as StoreResult, SHORT_GRANT, State, StoreErrorKind, Verdict, WAITER_TTL, admit, fault,
 };
 
 use crate::conn::client::{EtcdLease, is_confirmed};

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, granted};
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{Clock, Note, ReleaseMode, Store as _};
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::servers::etcd::{Etcd, url};
@@ -14,7 +15,7 @@ async fn the_writer_ends_its_cooldown_when_it_is_over() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let url = format!("{}?timeout=20s", url(&server)).parse().unwrap();
     let clock = Clock::frozen();
-    let store = EtcdStore::open_with(&url, clock.clone()).unwrap();
+    let store = EtcdStore::open_with(&url, clock.clone(), PROCESS_VARIABLES).unwrap();
     let short = claim("short");
     let long = claim("long");
     // Both outlast this test in etcd's own time.

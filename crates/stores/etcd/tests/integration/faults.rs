@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::{TIMEOUT, claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Claim, Clock, Doctor, Health, LockDelay, LockMode, LockName, Note, QueuePolicy, Release, ReleaseMode,
-    Renewal, State, Store, SuspectedLoss, Token,
+    Claim, ClaimKind, Clock, Doctor, Health, LockDelay, LockMode, LockName, Note, QueuePolicy, Release,
+    ReleaseMode, Renewal, State, Store, SuspectedLoss, Token,
 };
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::faults::proxy::{Fault, Mode, Proxy};
@@ -93,7 +93,10 @@ async fn lease_is_lost_when_its_key_is_deleted() {
         Renewal::Lost,
         "a lease whose key was deleted must be lost"
     );
-    assert!(!matches!(store.claim(&held).await.unwrap().state, State::Granted(_)), "an id is granted once");
+    assert!(
+        !matches!(store.claim(&held, ClaimKind::Ordinary).await.unwrap().state, State::Granted(_)),
+        "an id is granted once"
+    );
 }
 
 #[tokio::test]
@@ -109,7 +112,11 @@ async fn unreleased_lease_starts_its_cooldown() {
         let token = granted(&store, &held).await;
         assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
         revoke(&server, name, token);
-        let state = store.claim(&Claim { turn: QueuePolicy::Now, ..claim(name) }).await.unwrap().state;
+        let state = store
+            .claim(&Claim { turn: QueuePolicy::Now, ..claim(name) }, ClaimKind::Ordinary)
+            .await
+            .unwrap()
+            .state;
         let State::Closed(cooldown) = state else {
             panic!("{name}: no cooldown after an unclean end: {state:?}")
         };
@@ -164,7 +171,7 @@ async fn claim_after_its_release_is_never_granted() {
     let late = claim("job");
     assert_eq!(end(&store, &late).await, Release::NotHeld);
     assert_eq!(
-        other.claim(&late).await.unwrap().state,
+        other.claim(&late, ClaimKind::Ordinary).await.unwrap().state,
         State::Spent,
         "a claim that arrives after its release must be refused"
     );
@@ -176,7 +183,11 @@ async fn names_with_a_common_prefix_are_separate_locks() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
     for name in ["ab", "a", "a/b", "a:b", "a%2Fb"] {
-        let state = store.claim(&Claim { turn: QueuePolicy::Now, ..claim(name) }).await.unwrap().state;
+        let state = store
+            .claim(&Claim { turn: QueuePolicy::Now, ..claim(name) }, ClaimKind::Ordinary)
+            .await
+            .unwrap()
+            .state;
         assert!(
             matches!(state, State::Granted(_)),
             "{name} is blocked by a lock with another name: {state:?}"
@@ -194,7 +205,7 @@ async fn cooldown_blocks_third_party_clients() {
     store.release(&held.name, held.id, release_mode).await.unwrap();
     // Third-party mutexes wait for every key that precedes theirs.
     assert!(keys(&server, "lock/job/", "lock/job0").contains(&encode_base64("lock/job/+shut")));
-    assert!(matches!(store.claim(&claim("job")).await.unwrap().state, State::Closed(_)));
+    assert!(matches!(store.claim(&claim("job"), ClaimKind::Ordinary).await.unwrap().state, State::Closed(_)));
 }
 
 #[tokio::test]
@@ -257,7 +268,7 @@ async fn wait_survives_a_frozen_connection_and_compaction() {
     let limit = clock.now().after(TIMEOUT);
     loop {
         assert!(clock.now() < limit, "the waiter was never granted");
-        match proxied.claim(&waiting).await.map(|status| (status.state, status.cursor)) {
+        match proxied.claim(&waiting, ClaimKind::Ordinary).await.map(|status| (status.state, status.cursor)) {
             Ok((State::Granted(_), _)) => break,
             Ok((State::Waiting { .. }, cursor)) => drop(proxied.changed(&waiting.name, &cursor).await),
             Ok(other) => panic!("{other:?}"),
@@ -275,7 +286,7 @@ async fn frozen_connection_times_out_with_an_unknown_outcome() {
     let held = claim("job");
     let token = granted(&proxied, &held).await;
     proxy.set(Mode::Freeze);
-    let error = soon("a response", proxied.claim(&claim("other"))).await.unwrap_err();
+    let error = soon("a response", proxied.claim(&claim("other"), ClaimKind::Ordinary)).await.unwrap_err();
     assert!(error.help().is_some(), "{error}");
     let error = soon("a response", renewed(&proxied, &held, token)).await.unwrap_err();
     assert!(error.outcome_unknown(), "{error}");
@@ -319,7 +330,7 @@ async fn wiped_cluster_is_detected_and_grants_no_lower_token() {
     let next = claim("job");
     let refused = async {
         loop {
-            match store.claim(&next).await {
+            match store.claim(&next, ClaimKind::Ordinary).await {
                 Err(error) if error.code() == leasehold_core::Code::FOREIGN => break error,
                 Err(error) => assert!(error.is_retryable(), "{error}"),
                 Ok(status) => panic!("a token below {token}: {status:?}"),
@@ -356,7 +367,7 @@ async fn full_cluster_rejects_claims_but_renews_and_releases() {
         !response.is_ok_and(|response| response.contains("revision"))
     });
     assert!(full, "the cluster never ran out of space");
-    let error = store.claim(&claim("other")).await.unwrap_err();
+    let error = store.claim(&claim("other"), ClaimKind::Ordinary).await.unwrap_err();
     assert_eq!(error.code(), leasehold_core::Code::FULL, "{error}");
     assert!(!error.outcome_unknown() && error.help().is_some(), "{error}");
     assert!(matches!(renewed(&store, &held, token).await, Ok(Renewal::Kept { .. })));

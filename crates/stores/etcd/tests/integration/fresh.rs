@@ -4,9 +4,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon};
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{
-    Claim, ClaimStatus, Clock, Code, QueuePolicy, Release, Renewal, Result, State, Store, SuspectedLoss,
-    Token,
+    Claim, ClaimKind, ClaimStatus, Clock, Code, QueuePolicy, Release, Renewal, Result, State, Store,
+    SuspectedLoss, Token,
 };
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::faults::proxy::{Fault, Mode, Proxy};
@@ -128,13 +129,15 @@ async fn renewal_and_persist_move_a_key_to_the_lease_that_names_it() {
     for released in settle(&store, &claims[..3]).await {
         assert_eq!(released.unwrap(), Release::Released);
     }
-    assert_eq!(other.claim(&claims[2]).await.unwrap().state, State::Spent);
+    assert_eq!(other.claim(&claims[2], ClaimKind::Ordinary).await.unwrap().state, State::Spent);
 }
 
 #[tokio::test]
 async fn revoked_shared_lease_is_replaced() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), Clock::frozen()).unwrap();
+    let store =
+        EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), Clock::frozen(), PROCESS_VARIABLES)
+            .unwrap();
     token(fresh_one(&store, &claim("job")).await);
     revoke(&server, lease_of(&server, "job"));
     cycle(&store, 2).await;
@@ -144,7 +147,9 @@ async fn revoked_shared_lease_is_replaced() {
 async fn old_shared_lease_takes_no_new_key() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let clock = Clock::frozen();
-    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone()).unwrap();
+    let store =
+        EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone(), PROCESS_VARIABLES)
+            .unwrap();
     for name in ["first", "second", "third"] {
         token(fresh_one(&store, &claim(name)).await);
         clock.advance(Duration::from_millis(500));
@@ -166,7 +171,7 @@ async fn dead_waiter_expires_while_another_of_its_process_keeps_waiting() {
     }
     end(&store, &held).await;
     let turn = async {
-        while !matches!(store.claim(&live).await.unwrap().state, State::Granted(_)) {
+        while !matches!(store.claim(&live, ClaimKind::Ordinary).await.unwrap().state, State::Granted(_)) {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
@@ -230,7 +235,7 @@ async fn lost_reply_is_an_unknown_outcome_that_persist_and_release_resolve() {
                 store.persist(&held).await.unwrap();
                 granted(&store, &held).await;
                 end(&store, &held).await;
-                assert_eq!(store.claim(&held).await.unwrap().state, State::Spent);
+                assert_eq!(store.claim(&held, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
             }
         }
         assert_eq!(keys_from(&server, "lock/job").unwrap(), [""; 0]);
@@ -244,7 +249,9 @@ async fn lost_reply_is_an_unknown_outcome_that_persist_and_release_resolve() {
 #[tokio::test]
 async fn full_cluster_rejects_a_batch_and_renews_no_shared_lease() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), Clock::frozen()).unwrap();
+    let store =
+        EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), Clock::frozen(), PROCESS_VARIABLES)
+            .unwrap();
     let held = claim("job");
     let token = token(fresh_one(&store, &held).await);
     query(&server, "/v3/maintenance/alarm", r#"{"action":"ACTIVATE","memberID":"1","alarm":"NOSPACE"}"#)

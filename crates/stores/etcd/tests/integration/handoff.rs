@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{
-    Claim, Clock, Cursor, Grant, LockDelay, Note, Release, ReleaseMode, Renewal, SHORT_GRANT, State, Store,
-    WAITER_TTL,
+    Claim, ClaimKind, Clock, Cursor, Grant, LockDelay, Note, Release, ReleaseMode, Renewal, SHORT_GRANT,
+    State, Store, WAITER_TTL,
 };
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::servers::etcd::{Etcd, encode_base64, keys, query, url};
@@ -25,7 +26,7 @@ impl Queue {
     async fn new(server: &Server) -> Self {
         let clock = Clock::frozen();
         let url = format!("{}?timeout=20s", url(server)).parse().unwrap();
-        let store = EtcdStore::open_with(&url, clock.clone()).unwrap();
+        let store = EtcdStore::open_with(&url, clock.clone(), PROCESS_VARIABLES).unwrap();
         let holder = claim("job");
         granted(&store, &holder).await;
         let mut waiters = Vec::new();
@@ -81,7 +82,7 @@ async fn release_grants_nothing_and_the_woken_waiter_leaves_its_short_lease() {
         holder = queue.woken(index).await;
         assert_eq!(queue.store.inspect(&holder.name).await.unwrap().holders, []);
         let short = lease_of(&server, "job");
-        let grant = grant(queue.store.claim_when_woken(holder).await.unwrap().state);
+        let grant = grant(queue.store.claim(holder, ClaimKind::Woken).await.unwrap().state);
         assert_eq!(grant.ttl, holder.ttl);
         tokens.push(grant.token);
         if index == 2 {
@@ -107,9 +108,9 @@ async fn grant_by_an_older_client_moves_to_a_new_lease() {
         let waiter = queue.woken(0).await;
         queue.clock.advance(WAITER_TTL / 2);
         let status = if is_woken {
-            queue.store.claim_when_woken(waiter).await
+            queue.store.claim(waiter, ClaimKind::Woken).await
         } else {
-            queue.store.claim(waiter).await
+            queue.store.claim(waiter, ClaimKind::Ordinary).await
         };
         assert_eq!(grant(status.unwrap().state).ttl, if is_woken { waiter.ttl } else { SHORT_GRANT });
         revoke(&server, old);
@@ -123,7 +124,7 @@ async fn repeat_does_not_shorten_a_woken_grant_whose_reply_is_unread() {
     let queue = Queue::new(&server).await;
     end(&queue.store, &queue.holder).await;
     let waiter = queue.woken(0).await;
-    let mut first = queue.store.claim_when_woken(waiter);
+    let mut first = queue.store.claim(waiter, ClaimKind::Woken);
     assert!(futures_util::future::poll_immediate(&mut first).await.is_none());
     soon("the grant is written", async { while !queue.is_held_by(waiter).await {} }).await;
     granted(&queue.store, waiter).await;
@@ -142,11 +143,11 @@ async fn woken_waiter_with_a_lock_delay_leaves_it_behind() {
     granted(&store, &holder).await;
     waits(&store, &waiter).await;
     end(&store, &holder).await;
-    assert_eq!(grant(store.claim_when_woken(&waiter).await.unwrap().state).ttl, waiter.ttl);
+    assert_eq!(grant(store.claim(&waiter, ClaimKind::Woken).await.unwrap().state).ttl, waiter.ttl);
     // The key is named after the claim's own lease.
     let is_claim = |key: &str| i64::from_str_radix(key.strip_prefix("lock/job/")?, 16).ok();
     revoke(&server, keys(&server).unwrap().iter().find_map(|(key, _)| is_claim(key)).unwrap());
-    assert!(matches!(store.claim(&claim("job")).await.unwrap().state, State::Closed(_)));
+    assert!(matches!(store.claim(&claim("job"), ClaimKind::Ordinary).await.unwrap().state, State::Closed(_)));
 }
 
 #[tokio::test]
@@ -156,7 +157,7 @@ async fn woken_waiter_that_has_left_is_not_granted_the_lock() {
     end(&queue.store, &queue.holder).await;
     let left = queue.woken(0).await;
     end(&EtcdStore::open(&patient(&url(&server)).parse().unwrap()).unwrap(), left).await;
-    assert_eq!(queue.store.claim_when_woken(left).await.unwrap().state, State::Spent);
+    assert_eq!(queue.store.claim(left, ClaimKind::Woken).await.unwrap().state, State::Spent);
     granted(&queue.store, queue.woken(1).await).await;
 }
 
@@ -166,7 +167,7 @@ async fn woken_waiter_is_kept_out_by_a_cooldown() {
     let Queue { store, holder, waiters, .. } = Queue::new(&server).await;
     let closed = ReleaseMode::Closed { lasting: 30 * WAITER_TTL, note: Note::NONE };
     store.release(&holder.name, holder.id, closed).await.unwrap();
-    assert!(matches!(store.claim_when_woken(&waiters[0].0).await.unwrap().state, State::Closed(_)));
+    assert!(matches!(store.claim(&waiters[0].0, ClaimKind::Woken).await.unwrap().state, State::Closed(_)));
 }
 
 #[tokio::test]
@@ -197,7 +198,7 @@ async fn repeated_claim_follows_a_short_grant_that_another_client_extends() {
     end(&other, &first).await;
     let short = granted(&store, &waiter).await;
     // The repeat reads the key on its short lease, and continues after that lease has been revoked.
-    let mut repeat = other.claim(&waiter);
+    let mut repeat = other.claim(&waiter, ClaimKind::Ordinary);
     assert!(futures_util::future::poll_immediate(&mut repeat).await.is_none());
     other.inspect(&waiter.name).await.unwrap();
     assert!(matches!(renewed(&store, &waiter, short).await.unwrap(), Renewal::Kept { .. }));

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, waits};
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{
     Claim, Clock, Ledger as _, LockName, Marker, MarkerKind, MarkerOutcome, QueuePolicy, Record, RecordId,
     RecordKind, Store as _,
@@ -61,7 +62,8 @@ async fn received(server: &Server, count: u64) {
 }
 
 fn open(url: &str) -> EtcdStore {
-    EtcdStore::open_with(&format!("{url}?timeout=30s").parse().unwrap(), Clock::frozen()).unwrap()
+    EtcdStore::open_with(&format!("{url}?timeout=30s").parse().unwrap(), Clock::frozen(), PROCESS_VARIABLES)
+        .unwrap()
 }
 
 fn job() -> LockName {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_conformance::direct::{claim, end, granted};
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{
     BatchResult, Claim, Clock, Ledger as _, Marker, MarkerKind, Record, RecordKind, Renew, Renewal, State,
     Store as _,
@@ -53,7 +54,7 @@ async fn no_path_puts_many_keys_on_one_lease() {
     let Some(server) = or_skip(Etcd::default().arg("--max-txn-ops=1000").start()) else { return };
     // With a frozen clock, only the number of its keys ends a lease's turn.
     let url = format!("{}?timeout=30s", url(&server)).parse().unwrap();
-    let store = EtcdStore::open_with(&url, Clock::frozen()).unwrap();
+    let store = EtcdStore::open_with(&url, Clock::frozen(), PROCESS_VARIABLES).unwrap();
 
     // Released keys make room for as many others.
     hold(&store, &claims("kept", 8)).await;
@@ -66,7 +67,9 @@ async fn no_path_puts_many_keys_on_one_lease() {
 
     // A new client expects to wait, and so joins the queues with its first request.
     let waiters = claims("job", COUNT);
-    for status in fresh(&EtcdStore::open_with(&url, Clock::frozen()).unwrap(), &waiters).await {
+    for status in
+        fresh(&EtcdStore::open_with(&url, Clock::frozen(), PROCESS_VARIABLES).unwrap(), &waiters).await
+    {
         assert!(matches!(status.unwrap().state, State::Waiting { .. }));
     }
     assert_few_keys(&server, "waits");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed};
-use leasehold_core::{Claim, Error, LockName, Release, Renewal, Store as _, StoreErrorKind};
+use leasehold_core::{Claim, ClaimKind, Error, LockName, Release, Renewal, Store as _, StoreErrorKind};
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::servers::etcd::{Etcd, put_all, requests, url};
 use leasehold_testbed::servers::{Server, or_skip};
@@ -46,8 +46,10 @@ async fn assert_refused(keys: usize, value: &str, limit: &str) {
     for keys in keys.chunks((1 << 20) / value.len()) {
         put_all(&server, keys, value).unwrap();
     }
-    for error in [store.inspect(&held.name).await.unwrap_err(), store.claim(&claim("job")).await.unwrap_err()]
-    {
+    for error in [
+        store.inspect(&held.name).await.unwrap_err(),
+        store.claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err(),
+    ] {
         assert!(matches!(&error, Error::Store(error) if error.kind == StoreErrorKind::Protocol), "{error}");
         assert!(error.to_string().contains(limit), "{error}");
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::claim;
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{Claim, Clock, Renew, Renewal, Store};
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::servers::etcd::{Etcd, keys_from, query, remove, url};
@@ -17,7 +18,7 @@ const KEPT: Renewal = Renewal::Kept { ttl: TTL, server_time: None };
 /// Opens a store whose frozen clock keeps it from replacing its shared leases.
 fn open(server: &Server) -> EtcdStore {
     let url = format!("{}?timeout=30s", url(server)).parse().unwrap();
-    EtcdStore::open_with(&url, Clock::frozen()).unwrap()
+    EtcdStore::open_with(&url, Clock::frozen(), PROCESS_VARIABLES).unwrap()
 }
 
 /// Acquires the locks `job0`, `job1` and so on.

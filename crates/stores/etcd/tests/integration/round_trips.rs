@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, count_queue_requests, end, granted, soon, waits};
-use leasehold_core::{Clock, LockMode, State, Store, WAITER_TTL};
+use leasehold_core::store_support::PROCESS_VARIABLES;
+use leasehold_core::{ClaimKind, Clock, LockMode, State, Store, WAITER_TTL};
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::servers::etcd::{Etcd, keys_from, requests, url};
 use leasehold_testbed::servers::{or_skip, patient};
@@ -40,7 +41,9 @@ async fn semaphore_waiter_claims_twice() {
 #[tokio::test]
 async fn batch_of_free_locks_takes_one_transaction_each_way() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
-    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), Clock::frozen()).unwrap();
+    let store =
+        EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), Clock::frozen(), PROCESS_VARIABLES)
+            .unwrap();
     cycle(&store, 1).await;
     // The first batch that half fills the shared lease also requests its successor.
     for (size, leases) in [(1, 0), (16, 0), (64, 1), (1, 0), (64, 0), (64, 0), (1, 0)] {
@@ -55,7 +58,9 @@ async fn batch_of_free_locks_takes_one_transaction_each_way() {
 async fn handoff_takes_three_writes_on_shared_leases() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let clock = Clock::frozen();
-    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone()).unwrap();
+    let store =
+        EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone(), PROCESS_VARIABLES)
+            .unwrap();
     let requests_for_handoff = async || {
         let held = claim("job");
         let waiter = claim("job");
@@ -66,7 +71,7 @@ async fn handoff_takes_three_writes_on_shared_leases() {
         assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");
         settle(&store, &[held]).await.remove(0).unwrap();
         soon("the waiter is woken", store.changed(&waiter.name, &status.cursor)).await.unwrap();
-        token(store.claim_when_woken(&waiter).await);
+        token(store.claim(&waiter, ClaimKind::Woken).await);
         end(&store, &waiter).await;
         requests(&server).unwrap() - before
     };
@@ -81,7 +86,9 @@ async fn handoff_takes_three_writes_on_shared_leases() {
 async fn queued_grant_is_one_request_unless_the_position_is_old() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let clock = Clock::frozen();
-    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone()).unwrap();
+    let store =
+        EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone(), PROCESS_VARIABLES)
+            .unwrap();
     let requests_for_grant_after = async |waited| {
         let held = claim("job");
         let waiter = claim("job");
@@ -114,7 +121,9 @@ async fn queued_grant_is_one_request_unless_the_position_is_old() {
 async fn woken_claim_takes_one_request_or_two_after_a_long_wait() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let clock = Clock::frozen();
-    let store = EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone()).unwrap();
+    let store =
+        EtcdStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone(), PROCESS_VARIABLES)
+            .unwrap();
     let requests_after = async |waited: Duration, refreshes: bool| {
         let held = claim("job");
         let waiter = claim("job");
@@ -129,7 +138,7 @@ async fn woken_claim_takes_one_request_or_two_after_a_long_wait() {
         settle(&store, &[held]).await.remove(0).unwrap();
         soon("the waiter is woken", store.changed(&waiter.name, &cursor)).await.unwrap();
         let before = requests(&server).unwrap();
-        let state = store.claim_when_woken(&waiter).await.unwrap().state;
+        let state = store.claim(&waiter, ClaimKind::Woken).await.unwrap().state;
         let count = requests(&server).unwrap() - before;
         assert!(matches!(state, State::Granted(grant) if grant.ttl == waiter.ttl), "{state:?}");
         end(&store, &waiter).await;

@@ -5,7 +5,8 @@ use std::net::TcpStream;
 
 use futures_util::FutureExt;
 use leasehold_conformance::direct::{TIMEOUT, claim, end, soon};
-use leasehold_core::{Claim, Clock, Cursor, State, Store};
+use leasehold_core::store_support::PROCESS_VARIABLES;
+use leasehold_core::{Claim, ClaimKind, Clock, Cursor, State, Store};
 use leasehold_etcd::EtcdStore;
 use leasehold_testbed::servers::etcd::{Etcd, put_all, remove, url};
 use leasehold_testbed::servers::{Server, or_skip, patient};
@@ -40,9 +41,11 @@ struct Waiter {
 
 impl Waiter {
     async fn join(server: &Server) -> Self {
-        let store = EtcdStore::open_with(&patient(&url(server)).parse().unwrap(), Clock::frozen()).unwrap();
+        let store =
+            EtcdStore::open_with(&patient(&url(server)).parse().unwrap(), Clock::frozen(), PROCESS_VARIABLES)
+                .unwrap();
         let claim = claim("job");
-        let status = store.claim_with_allowance(&claim, 3 * TIMEOUT).await.unwrap();
+        let status = store.claim(&claim, ClaimKind::SlowLink(3 * TIMEOUT)).await.unwrap();
         assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");
         Self { store, claim, cursor: status.cursor }
     }
@@ -83,5 +86,8 @@ async fn waiter_follows_the_queue_when_claims_ahead_leave() {
     assert!(!wait.is_finished());
     remove(&server, HOLDER).unwrap();
     soon("the last waiter wakes", wait).await.unwrap();
-    assert!(matches!(last.store.claim(&last.claim).await.unwrap().state, State::Granted(_)));
+    assert!(matches!(
+        last.store.claim(&last.claim, ClaimKind::Ordinary).await.unwrap().state,
+        State::Granted(_)
+    ));
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::{Claim, ClaimStatus, Clock, Error, LockName, Op, Result, Store};
+use leasehold_core::{Clock, Error, LockName, Op, Store};
 
 use crate::config::pace::Pace;
 use crate::config::plugin::PluginSlot;
@@ -22,10 +22,6 @@ pub(crate) struct Patient<S> {
 impl<S: Store> leasehold_core::wrapper::Wrapper for Patient<S> {
     fn inner(&self) -> &dyn Store {
         &self.store
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.store.claim_when_woken(claim).await
     }
 
     fn extra_time(&self) -> Duration {

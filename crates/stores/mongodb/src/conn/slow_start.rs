@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use leasehold_core::{Claim, ClaimStatus, Result, Store};
+use leasehold_core::Store;
 
 use crate::config::Handshake;
 
@@ -18,10 +18,6 @@ pub(crate) struct SlowStart<S> {
 impl<S: Store> leasehold_core::wrapper::Wrapper for SlowStart<S> {
     fn inner(&self) -> &dyn Store {
         &self.store
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.store.claim_when_woken(claim).await
     }
 
     fn extra_time(&self) -> Duration {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::{TIMEOUT, claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Claim, Clock, Doctor, Health, LockName, Marker, MarkerKind, MarkerOutcome, Note, Owner, Release, Renewal,
-    State, Store, SuspectedLoss,
+    Claim, ClaimKind, Clock, Doctor, Health, LockName, Marker, MarkerKind, MarkerOutcome, Note, Owner,
+    Release, Renewal, State, Store, SuspectedLoss,
 };
 use leasehold_mysql::{MySql, MySqlStore};
 use leasehold_sql::{Connection as _, Database, Statement};
@@ -174,7 +174,7 @@ async fn claim_on_a_stopped_server_can_be_retried(flavor: Flavor) {
     let short_timeout = open(&format!("{}?timeout=300ms", url(&server)));
     let held = claim("job");
     server.signal(Signal::STOP).unwrap();
-    let error = soon("a response", short_timeout.claim(&held)).await.unwrap_err();
+    let error = soon("a response", short_timeout.claim(&held, ClaimKind::Ordinary)).await.unwrap_err();
     assert!(error.help().is_some() && error.is_retryable(), "{error}");
     server.signal(Signal::CONT).unwrap();
     let token = granted(&store, &held).await;
@@ -192,7 +192,7 @@ async fn claim_is_retried_after_a_lost_reply(flavor: Flavor) {
         proxy.drop_next_replies(1 + lost % 2);
         let limit = Clock::system().now().after(TIMEOUT);
         let token = loop {
-            match proxied.claim(&held).await {
+            match proxied.claim(&held, ClaimKind::Ordinary).await {
                 Ok(status) => match status.state {
                     State::Granted(grant) => break grant.token,
                     other => panic!("{other:?}"),
@@ -204,14 +204,14 @@ async fn claim_is_retried_after_a_lost_reply(flavor: Flavor) {
         assert_eq!(end(&proxied, &held).await, Release::Released);
     }
     proxy.set(Mode::Refuse);
-    let error = proxied.claim(&claim("job")).await.unwrap_err();
+    let error = proxied.claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.help().is_some() && error.is_retryable(), "{error}");
 }
 
 async fn read_only_server_is_skipped(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
     let Some(replica) = start(Mysqld::new(flavor).line("read_only = ON")) else { return };
-    let error = open_with_long_timeout(&replica).claim(&claim("job")).await.unwrap_err();
+    let error = open_with_long_timeout(&replica).claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.to_string().contains("read-only") && error.help().is_some(), "{error}");
     let both = format!("mysql://{LOGIN}{},{}/locks?timeout=10s", replica.address(), server.address());
     granted(&open(&both), &claim("job")).await;
@@ -252,12 +252,13 @@ async fn doctor_warns_about_weak_durability(flavor: Flavor) {
 async fn rejected_login_comes_with_help(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor)) else { return };
     let wrong = format!("mysql://locks:hunter2@{}/locks?timeout=10s", server.address());
-    let error = open(&wrong).claim(&claim("job")).await.unwrap_err();
+    let error = open(&wrong).claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.help().unwrap().contains("password_file="), "{error}");
     assert!(!format!("{error} {error:?}").contains("hunter2"));
     let right = leasehold_testbed::servers::mysql::url(&server);
     let none = right.strip_suffix("/locks").unwrap().to_owned() + "/nowhere";
-    let error = open(&format!("{none}?timeout=10s")).claim(&claim("job")).await.unwrap_err();
+    let error =
+        open(&format!("{none}?timeout=10s")).claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.help().is_some(), "{error}");
     granted(&open(&format!("{right}?timeout=10s")), &claim("job")).await;
 }
@@ -296,7 +297,7 @@ async fn every_waiter_is_served_after_the_server_was_killed(flavor: Flavor) {
         tokio::spawn(async move {
             loop {
                 let pause = Duration::from_millis(500);
-                match store.claim(&claim).await {
+                match store.claim(&claim, ClaimKind::Ordinary).await {
                     Ok(status) if matches!(status.state, State::Granted(_)) => {
                         return end(&store, &claim).await;
                     }

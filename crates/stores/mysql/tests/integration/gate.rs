@@ -2,7 +2,7 @@
 #![cfg_attr(xtask, tier(default))]
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
-use leasehold_core::{Release, Renewal, State, Store as _};
+use leasehold_core::{ClaimKind, Release, Renewal, State, Store as _};
 use leasehold_mysql::MySqlStore;
 use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
 use leasehold_testbed::servers::{Server, or_skip};
@@ -61,7 +61,10 @@ async fn taken_gate_stops_no_request(flavor: Flavor) {
     query(&server, "UPDATE leasehold_ended SET until_at = until_at + 600000000").unwrap();
     assert_eq!(end(&holder, &held).await, Release::Released);
 
-    assert_eq!(soon("the late copy", holder.claim(&leaving)).await.unwrap().state, State::Spent);
+    assert_eq!(
+        soon("the late copy", holder.claim(&leaving, ClaimKind::Ordinary)).await.unwrap().state,
+        State::Spent
+    );
     // The waiter's client does not learn of this grant, and takes the release for a withdrawal.
     assert!(soon("the grant", granted(&holder, &next)).await > token);
     assert_eq!(soon("the release", end(&waiter, &next)).await, Release::Released);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, soon, waits};
-use leasehold_core::{Claim, Clock, Release, ServerTime, State, Store as _, WaiterTag};
+use leasehold_core::{Claim, ClaimKind, Clock, Release, ServerTime, State, Store as _, WaiterTag};
 use leasehold_mysql::{MySql, MySqlStore};
 use leasehold_sql::{Connection as _, Database as _};
 use leasehold_testbed::faults::proxy::Proxy;
@@ -39,7 +39,7 @@ async fn release_poll_and_turn_take_one_request_each(flavor: Flavor) {
         assert_eq!(requests(), 1);
         soon("the turn", waiter.changed(&next.name, &cursor)).await.unwrap();
         assert_eq!(requests(), 2);
-        let state = waiter.claim_when_woken(&next).await.unwrap().state;
+        let state = waiter.claim(&next, ClaimKind::Woken).await.unwrap().state;
         assert_eq!(requests(), 3);
         assert_eq!(proxy.counts().connections, before.connections);
 
@@ -49,7 +49,7 @@ async fn release_poll_and_turn_take_one_request_each(flavor: Flavor) {
                       FROM leasehold_claim JOIN leasehold_name USING (name)";
         let expected = format!("{}\t2\t{}\t1\t1", grant.token, next.ttl.as_micros());
         assert_eq!(query(&server, stored).unwrap(), expected);
-        assert_eq!(releaser.claim(&held).await.unwrap().state, State::Spent);
+        assert_eq!(releaser.claim(&held, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
         held = next;
         last = grant.token.after(1).unwrap();
     }
@@ -68,7 +68,7 @@ async fn turn_is_taken_only_as_the_state_machine_would(flavor: Flavor) {
         soon("the turn", store.changed(&waiting.name, &cursor)).await.unwrap();
         token
     };
-    let state = async |claim: &Claim| store.claim_when_woken(claim).await.map(|status| status.state);
+    let state = async |claim: &Claim| store.claim(claim, ClaimKind::Woken).await.map(|status| status.state);
 
     let ahead = claim("ahead");
     let seen = queue(&ahead).await.after(3_600_000_000);

@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, granted, renewed, soon, waits};
-use leasehold_core::{Check, Clock, Doctor as _, ErrorDetail, Health, Renewal, Store as _, SuspectedLoss};
+use leasehold_core::{
+    Check, ClaimKind, Clock, Doctor as _, ErrorDetail, Health, Renewal, Store as _, SuspectedLoss,
+};
 use leasehold_mysql::{MySql, MySqlStore};
 use leasehold_sql::{Connection as _, Database as _, Statement};
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
@@ -56,7 +58,7 @@ async fn writable_replica_is_passed_over(flavor: Flavor) {
 
     route.set(Mode::Refuse);
     let store = open(&both);
-    let error = store.claim(&claim("job")).await.unwrap_err();
+    let error = store.claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.is_retryable() && error.to_string().contains("follows another server"), "{error}");
     assert!(!replica.has_diverged_from(&primary).unwrap());
     // As the only host, it is the user's choice.
@@ -138,7 +140,7 @@ async fn host_that_refuses_writes_is_passed_over(flavor: Flavor) {
     let is_passed_over = async |name: &str| {
         granted(&open(&both), &claim(name)).await;
         assert_eq!(query(&writer, &format!("{COUNT_CLAIMS} WHERE name = '{name}'")).unwrap(), "1");
-        let error = open(&both[..1]).claim(&claim(name)).await.unwrap_err();
+        let error = open(&both[..1]).claim(&claim(name), ClaimKind::Ordinary).await.unwrap_err();
         assert!(error.is_retryable(), "{name}: {error}");
     };
     let settings: &[_] = match flavor {
@@ -164,7 +166,7 @@ async fn offline_mode_is_an_outage() {
     let token = granted(&store, &held).await;
     query(&server, "SET GLOBAL offline_mode = on").unwrap();
     wait::until_async("the server refuses the login", async || {
-        let error = store.claim(&claim("other")).await.unwrap_err();
+        let error = store.claim(&claim("other"), ClaimKind::Ordinary).await.unwrap_err();
         assert!(error.is_retryable(), "{error}");
         error.to_string().contains("offline mode")
     })
@@ -189,7 +191,8 @@ async fn open_copy_of_a_table_is_named(flavor: Flavor) {
     copier.run(&copy.map(Statement::from)).await.unwrap();
 
     let other = claim("other");
-    let (renewal, grant) = tokio::join!(renewed(&store, &held, token), store.claim(&other));
+    let (renewal, grant) =
+        tokio::join!(renewed(&store, &held, token), store.claim(&other, ClaimKind::Ordinary));
     for error in [renewal.unwrap_err(), grant.unwrap_err()] {
         assert_eq!(error.detail(), Some(&ErrorDetail::RowLock), "{error}");
         assert!(error.is_retryable() && error.to_string().contains("INSERT .. SELECT"), "{error}");

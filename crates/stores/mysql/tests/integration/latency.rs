@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use leasehold_conformance::direct::{claim, end};
-use leasehold_core::{BootTime, Clock, State, Store, WAITER_TTL};
+use leasehold_core::{BootTime, ClaimKind, Clock, State, Store, WAITER_TTL};
 use leasehold_mysql::MySqlStore;
 use leasehold_testbed::servers::mysql::{Mysqld, query, url};
 use leasehold_testbed::servers::{Server, or_skip};
@@ -70,7 +70,8 @@ async fn contend(store: &MySqlStore, name: &str, poll_interval: Option<Duration>
         let mine = claim(name);
         let mut is_woken = false;
         loop {
-            let request = if is_woken { store.claim_when_woken(&mine) } else { store.claim(&mine) };
+            let kind = if is_woken { ClaimKind::Woken } else { ClaimKind::Ordinary };
+            let request = store.claim(&mine, kind);
             // Under heavy contention some claim requests fail. Retry them.
             let Ok(status) = request.await else { continue };
             if matches!(status.state, State::Granted(_)) {

@@ -4,8 +4,8 @@ use futures_util::future::join_all;
 use leasehold_conformance::direct::{claim, end, granted, waits};
 use leasehold_conformance::stages::{count_stage_requests, marker};
 use leasehold_core::{
-    Claim, Clock, Ledger as _, MarkerKind, MarkerOutcome, Note, Release, ReleaseMode, ServerTime, State,
-    Store as _,
+    Claim, ClaimKind, Clock, Ledger as _, MarkerKind, MarkerOutcome, Note, Release, ReleaseMode, ServerTime,
+    State, Store as _,
 };
 use leasehold_mysql::MySqlStore;
 use leasehold_testbed::faults::proxy::Proxy;
@@ -39,7 +39,8 @@ async fn shortcuts_decline_what_needs_the_state_machine(flavor: Flavor) {
     let Some((server, other)) = start(flavor).await else { return };
     let store = open(&server);
     let anchored = |name| Claim { anchored: true, ..claim(name) };
-    let state = async |claim: &Claim| store.claim(claim).await.map(|status| status.state);
+    let state =
+        async |claim: &Claim| store.claim(claim, ClaimKind::Ordinary).await.map(|status| status.state);
     let cancelled = anchored("cancelled");
     end(&other, &cancelled).await;
     assert_eq!(state(&cancelled).await.unwrap(), State::Spent);

@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, granted, renewed, waits};
-use leasehold_core::{Ledger as _, Marker, MarkerKind, Record, RecordKind, ReleaseMode, Renewal, Store as _};
+use leasehold_core::{
+    ClaimKind, Ledger as _, Marker, MarkerKind, Record, RecordKind, ReleaseMode, Renewal, Store as _,
+};
 use leasehold_mysql::{MySql, MySqlStore};
 use leasehold_sql::{Connection as _, Database as _, Statement};
 use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
@@ -55,8 +57,8 @@ async fn no_request_of_an_administrator_writes(flavor: Flavor) {
     stores[7].claim_fresh(&[claim("fresh")], &|_, status| fresh.set(status).unwrap()).await;
     for error in [
         renewed(&stores[0], &held, token).await.unwrap_err(),
-        stores[1].claim(&waiting).await.unwrap_err(),
-        stores[2].claim(&claim("other")).await.unwrap_err(),
+        stores[1].claim(&waiting, ClaimKind::Ordinary).await.unwrap_err(),
+        stores[2].claim(&claim("other"), ClaimKind::Ordinary).await.unwrap_err(),
         stores[3].release(&held.name, held.id, ReleaseMode::Open).await.unwrap_err(),
         stores[4].mark(&marker).await.unwrap_err(),
         stores[5].record(&record).await.unwrap_err(),

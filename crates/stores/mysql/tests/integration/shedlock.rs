@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Claim, Doctor as _, Health, QueuePolicy, Release, ReleaseMode, Renewal, State, Store as _,
+    Claim, ClaimKind, Doctor as _, Health, QueuePolicy, Release, ReleaseMode, Renewal, State, Store as _,
 };
 use leasehold_mysql::MySqlStore;
 use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
@@ -97,7 +97,7 @@ async fn shedlock_holder_blocks_us_and_is_shown(flavor: Flavor) {
     );
     let turn = async {
         loop {
-            let status = store.claim(&waiting).await.unwrap();
+            let status = store.claim(&waiting, ClaimKind::Ordinary).await.unwrap();
             if matches!(status.state, State::Granted(_)) {
                 return;
             }
@@ -135,7 +135,10 @@ async fn a_job_that_is_disabled_by_hand_stays_disabled_until_it_is_broken(flavor
             if !is_running {
                 disable();
             }
-            let tried = store.claim(&Claim { turn: QueuePolicy::Now, ..ours("job") }).await.unwrap();
+            let tried = store
+                .claim(&Claim { turn: QueuePolicy::Now, ..ours("job") }, ClaimKind::Ordinary)
+                .await
+                .unwrap();
             assert!(matches!(tried.state, State::Waiting { .. }) && !shedlock.try_lock().await, "{until}");
             let row = store.inspect(&held.name).await.unwrap().holders.remove(0);
             assert_eq!(
@@ -162,7 +165,8 @@ async fn datetime_columns_exclude_a_session_in_any_time_zone(flavor: Flavor) {
         assert!(!shedlock.try_lock().await, "{zone}");
         end(&store, &held).await;
         soon("ShedLock's turn", async { while !shedlock.try_lock().await {} }).await;
-        let tried = store.claim(&Claim { turn: QueuePolicy::Now, ..ours("job") }).await.unwrap();
+        let tried =
+            store.claim(&Claim { turn: QueuePolicy::Now, ..ours("job") }, ClaimKind::Ordinary).await.unwrap();
         assert!(matches!(tried.state, State::Waiting { .. }), "{zone}");
         assert!(shedlock.execute(UNLOCK).await);
     }

@@ -1,7 +1,7 @@
 //! TLS and certificate verification, using the `mysql` client's `ssl-mode` values.
 
 use leasehold_conformance::direct::{claim, granted};
-use leasehold_core::{Doctor as _, Health, Store as _};
+use leasehold_core::{ClaimKind, Doctor as _, Health, Store as _};
 use leasehold_mysql::MySqlStore;
 use leasehold_testbed::servers::certificates::{Certificates, HOST};
 use leasehold_testbed::servers::mysql::{Flavor, LOGIN, Mysqld, query};
@@ -34,10 +34,13 @@ async fn certificate_issuer_and_host_name_are_verified(flavor: Flavor) {
         ("127.0.0.1", ca),
         (HOST, "&ssl-mode=verify_identity".to_owned()),
     ] {
-        let error = open(host, &more).claim(&claim("job")).await.unwrap_err();
+        let error = open(host, &more).claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
         assert!(error.help().is_some_and(|help| help.contains("ssl-mode=")), "{host}{more}: {error}");
     }
-    assert!(open(HOST, "&ssl-mode=disabled").claim(&claim("job")).await.is_err(), "the server requires TLS");
+    assert!(
+        open(HOST, "&ssl-mode=disabled").claim(&claim("job"), ClaimKind::Ordinary).await.is_err(),
+        "the server requires TLS"
+    );
 }
 
 async fn client_certificate_is_presented_and_rotated(flavor: Flavor) {

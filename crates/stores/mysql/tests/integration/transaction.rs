@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, soon};
-use leasehold_core::{Claim, LockMode, Release, Renew, Renewal, State, Store as _, Token};
+use leasehold_core::{Claim, ClaimKind, LockMode, Release, Renew, Renewal, State, Store as _, Token};
 use leasehold_fence::mysql::KEEP_LEASE;
 use leasehold_mysql::MySqlStore;
 use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
@@ -54,7 +54,7 @@ async fn expired_lease_is_kept_until_the_transaction_ends(flavor: Flavor) {
         let acquiring = tokio::spawn(async move {
             loop {
                 // Retry if the wait for the row lock times out.
-                let Ok(status) = store.claim(&wanted).await else { continue };
+                let Ok(status) = store.claim(&wanted, ClaimKind::Ordinary).await else { continue };
                 if let State::Granted(grant) = status.state {
                     return grant.token;
                 }
@@ -107,7 +107,7 @@ async fn blocked_claim_is_not_granted_after_cancellation(flavor: Flavor) {
     end(&store, &first).await;
     execute(&mut db, "START TRANSACTION; SELECT 1 FROM leasehold_name FOR UPDATE").await;
     tokio::select! {
-        answer = store.claim(&abandoned) => panic!("it was not blocked: {answer:?}"),
+        answer = store.claim(&abandoned, ClaimKind::Ordinary) => panic!("it was not blocked: {answer:?}"),
         () = wait_until_blocked(&server) => {}
     }
     execute(&mut db, "COMMIT").await;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    BatchResult, Claim, Clock, Note, QueuePolicy, Record, RecordId, RecordKind, Release, ReleaseMode,
-    Renewal, State, Store, SuspectedLoss, Token,
+    BatchResult, Claim, ClaimKind, Clock, Note, QueuePolicy, Record, RecordId, RecordKind, Release,
+    ReleaseMode, Renewal, State, Store, SuspectedLoss, Token,
 };
 use leasehold_postgres::PostgresStore;
 use leasehold_testbed::faults::proxy::{Fault, Mode, Proxy};
@@ -32,7 +32,7 @@ fn open(url: &str) -> PostgresStore {
 async fn acquire(store: &PostgresStore, claim: &Claim) -> Token {
     soon("the lock becomes free", async {
         loop {
-            let status = store.claim(claim).await.unwrap();
+            let status = store.claim(claim, ClaimKind::Ordinary).await.unwrap();
             if let State::Granted(grant) = status.state {
                 return grant.token;
             }
@@ -79,7 +79,7 @@ async fn retried_claim_is_granted_once() {
         proxy.drop_next_replies(lost);
         let token = soon("a response", async {
             loop {
-                match store.claim(&held).await {
+                match store.claim(&held, ClaimKind::Ordinary).await {
                     Ok(status) => match status.state {
                         State::Granted(grant) => return grant.token,
                         other => panic!("{other:?}"),
@@ -106,7 +106,9 @@ async fn stalled_transaction_does_not_block_others() {
     granted(&slow, &claim("first")).await;
     proxy.set(Mode::Delay(Duration::from_millis(300)));
     let silent = claim("job");
-    let claiming = async { drop(tokio::time::timeout(Duration::from_secs(4), slow.claim(&silent)).await) };
+    let claiming = async {
+        drop(tokio::time::timeout(Duration::from_secs(4), slow.claim(&silent, ClaimKind::Ordinary)).await)
+    };
     let frozen = async {
         let between =
             "SELECT count(*) FROM pg_stat_activity WHERE usename = 'locks' AND state = 'idle in transaction'";
@@ -178,7 +180,7 @@ async fn standby_is_rejected_with_help() {
     let Some(primary) = start(Postgres::default()) else { return };
     let Some(standby) = or_skip(Standby::start(&primary)) else { return };
     let store = open(&format!("postgres://{LOGIN}{}/locks", standby.server.address()));
-    let error = store.claim(&claim("job")).await.unwrap_err();
+    let error = store.claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.to_string().contains("standby") && !error.outcome_unknown(), "{error}");
     assert!(error.help().unwrap().contains("primary"));
 }
@@ -206,7 +208,7 @@ async fn concurrent_clients_create_the_tables_once() {
     let Some(server) = start(Postgres::default()) else { return };
     let stores: Vec<_> = (0..10).map(|_| open(&url(&server))).collect();
     let claims: Vec<_> = (0..10).map(|_| Claim { turn: QueuePolicy::Now, ..claim("job") }).collect();
-    let requests = stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim));
+    let requests = stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim, ClaimKind::Ordinary));
     let results = futures_util::future::join_all(requests).await;
     let granted =
         results.into_iter().filter(|result| matches!(result.as_ref().unwrap().state, State::Granted(_)));
@@ -221,7 +223,7 @@ async fn printed_grants_are_sufficient() {
     granted(&owner, &claim("first")).await;
     let restricted = format!("postgres://few:word@{}/locks", server.address());
     query(&server, "CREATE ROLE few LOGIN PASSWORD 'word'").unwrap();
-    let refused = open(&restricted).claim(&claim("job")).await.unwrap_err();
+    let refused = open(&restricted).claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
     assert!(refused.help().unwrap().contains("grants.sql"), "{refused}: {:?}", refused.help());
     query(&server, &PostgresStore::setup(&restricted.parse().unwrap()).unwrap().grants).unwrap();
     let store = open(&restricted);
@@ -243,7 +245,8 @@ async fn one_of_ten_concurrent_claims_is_granted() {
     for round in 0..20 {
         let claims: Vec<_> =
             (0..10).map(|_| Claim { turn: QueuePolicy::Now, ..claim(&format!("job{round}")) }).collect();
-        let requests = stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim));
+        let requests =
+            stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim, ClaimKind::Ordinary));
         let results = futures_util::future::join_all(requests).await;
         // Two claims that both read a free lock are both granted, or collide on the primary key.
         let states: Vec<_> = results.iter().flatten().map(|status| &status.state).collect();
@@ -299,7 +302,7 @@ async fn waiter_refresh_needs_no_row_lock() {
         query(&server, &sleeps.replace("pg_cancel_backend(pid)", "pid")).unwrap() != "0"
     })
     .await;
-    let result = store.claim(&waiting).await;
+    let result = store.claim(&waiting, ClaimKind::Ordinary).await;
     assert_eq!(query(&server, sleeps).unwrap(), "1");
     taken.await.unwrap();
     assert!(matches!(

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, soon, waits};
 use leasehold_core::{
-    Claim, Clock, Cursor, Grant, LockMode, QueuePolicy, Release, SHORT_GRANT, ServerTime, State, Store as _,
-    WaiterTag,
+    Claim, ClaimKind, Clock, Cursor, Grant, LockMode, QueuePolicy, Release, SHORT_GRANT, ServerTime, State,
+    Store as _, WaiterTag,
 };
 use leasehold_postgres::PostgresStore;
 use leasehold_sql::PROBE;
@@ -36,7 +36,7 @@ pub(crate) async fn listening(server: &Server) -> PostgresStore {
     let url = format!("{}?timeout=30s", url(server));
     let store = PostgresStore::open_with(&url.parse().unwrap(), Clock::frozen()).unwrap();
     let held = claim("probe");
-    let cursor = store.claim(&held).await.unwrap().cursor;
+    let cursor = store.claim(&held, ClaimKind::Ordinary).await.unwrap().cursor;
     let listener_id = query(server, "SELECT ear FROM leasehold_claim WHERE name = 'probe'").unwrap();
     // A connection delivers notifications in order, so the listener has had its probe once this wait is over.
     let tag = WaiterTag::of(held.id).0;
@@ -59,7 +59,7 @@ pub(crate) async fn listening(server: &Server) -> PostgresStore {
 /// Waits for the notification, and sends the claim that follows it.
 async fn take_turn(store: &PostgresStore, claim: &Claim, cursor: &Cursor) -> State {
     soon("the notification", store.changed(&claim.name, cursor)).await.unwrap();
-    store.claim_when_woken(claim).await.unwrap().state
+    store.claim(claim, ClaimKind::Woken).await.unwrap().state
 }
 
 fn grant(state: State) -> Grant {
@@ -91,7 +91,7 @@ async fn join_release_and_turn_take_one_statement_each() {
             settle(&store, std::slice::from_ref(&held)).await;
         } else {
             assert_eq!(end(&clients[(round + 1) % 2], &held).await, Release::Released);
-            assert_eq!(store.claim(&held).await.unwrap().state, State::Spent);
+            assert_eq!(store.claim(&held, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
         }
         assert_eq!(statements(&server), "1|0");
         assert_eq!(holders(&server), "0", "a release grants nothing");
@@ -120,7 +120,7 @@ async fn turn_is_taken_only_as_the_state_machine_would() {
         statements(&server);
         token
     };
-    let state = async |claim: &Claim| store.claim_when_woken(claim).await.map(|status| status.state);
+    let state = async |claim: &Claim| store.claim(claim, ClaimKind::Woken).await.map(|status| status.state);
 
     let ahead = claim("ahead");
     let seen = queue(&ahead).await.after(3_600_000_000);
@@ -207,5 +207,5 @@ async fn offer_of_an_older_client_is_not_used_and_its_grant_is_found() {
 
     let direct = "UPDATE leasehold_claim SET token = 5, first_token = 5, held_since = renewed, tenure = 1";
     query(&server, direct).unwrap();
-    assert_eq!(token(client.claim_when_woken(&waiting).await).get(), 5);
+    assert_eq!(token(client.claim(&waiting, ClaimKind::Woken).await).get(), 5);
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, granted, renewed, soon, waits};
-use leasehold_core::{Check, Clock, Doctor as _, Health, Renewal, Store as _, SuspectedLoss};
+use leasehold_core::{Check, ClaimKind, Clock, Doctor as _, Health, Renewal, Store as _, SuspectedLoss};
 use leasehold_postgres::PostgresStore;
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::or_skip;
@@ -50,7 +50,7 @@ async fn clients_move_to_the_highest_timeline_and_stay() {
 
     route.set(Mode::Refuse);
     wait::until_async("the old primary is refused", async || {
-        let error = newcomer.claim(&claim("job")).await.unwrap_err();
+        let error = newcomer.claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
         assert!(error.is_retryable(), "{error}");
         error.to_string().contains("former primary")
     })

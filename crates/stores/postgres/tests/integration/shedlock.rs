@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Claim, Code, Doctor as _, Health, LockMode, Note, QueuePolicy, Release, ReleaseMode, Renewal, State,
-    Store as _,
+    Claim, ClaimKind, Code, Doctor as _, Health, LockMode, Note, QueuePolicy, Release, ReleaseMode, Renewal,
+    State, Store as _,
 };
 use leasehold_postgres::PostgresStore;
 use leasehold_testbed::servers::postgres::{Postgres, query, url};
@@ -101,11 +101,11 @@ async fn shedlock_holder_blocks_us_is_shown_and_can_be_broken() {
     assert_eq!((&*seen.holders[0].owner.host, &*seen.holders[0].owner.program), ("here", "ShedLock"));
     assert!(seen.holders[0].left > Duration::from_secs(15));
     assert!(shedlock.execute(EXTEND).await, "waiting must not change the row");
-    let tried = store.claim(&Claim { turn: QueuePolicy::Now, ..ours() }).await.unwrap();
+    let tried = store.claim(&Claim { turn: QueuePolicy::Now, ..ours() }, ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(tried.state, State::Waiting { .. }));
     let turn = async {
         loop {
-            let status = store.claim(&waiting).await.unwrap();
+            let status = store.claim(&waiting, ClaimKind::Ordinary).await.unwrap();
             if matches!(status.state, State::Granted(_)) {
                 return;
             }
@@ -156,7 +156,7 @@ async fn exclusion_holds_under_mixed_contention() {
         for _ in 0..8 {
             let claim = ours();
             loop {
-                let status = store.claim(&claim).await.unwrap();
+                let status = store.claim(&claim, ClaimKind::Ordinary).await.unwrap();
                 if matches!(status.state, State::Granted(_)) {
                     break;
                 }
@@ -174,7 +174,7 @@ async fn exclusion_holds_under_mixed_contention() {
 #[tokio::test]
 async fn missing_shedlock_table_is_explained() {
     let Some(server) = or_skip(Postgres::default().start()) else { return };
-    let error = open(&server).claim(&ours()).await.unwrap_err();
+    let error = open(&server).claim(&ours(), ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.help().unwrap().contains("layout=shedlock"), "{error}");
 }
 
@@ -186,7 +186,10 @@ async fn shedlock_holder_with_local_time_is_refused_until_it_is_broken() {
     assert!(shedlock.execute(&LOCK.replace("'utc'", "'Asia/Tokyo'")).await, "it sees our lease as expired");
     assert_eq!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost);
     end(&store, &held).await;
-    for error in [store.claim(&ours()).await.unwrap_err(), store.claim_all(&[ours()]).await.unwrap_err()] {
+    for error in [
+        store.claim(&ours(), ClaimKind::Ordinary).await.unwrap_err(),
+        store.claim_all(&[ours()]).await.unwrap_err(),
+    ] {
         assert!(error.to_string().contains("minutes ahead of the database's clock"), "{error}");
     }
     let stuck = store.inspect(&held.name).await.unwrap().holders.remove(0);
@@ -220,7 +223,8 @@ async fn a_job_that_is_disabled_by_hand_stays_disabled_until_it_is_broken() {
             if !is_running {
                 disable(until).await;
             }
-            let tried = store.claim(&Claim { turn: QueuePolicy::Now, ..ours() }).await.unwrap();
+            let tried =
+                store.claim(&Claim { turn: QueuePolicy::Now, ..ours() }, ClaimKind::Ordinary).await.unwrap();
             assert!(matches!(tried.state, State::Waiting { .. }) && !shedlock.execute(LOCK).await, "{until}");
             let row = store.inspect(&held.name).await.unwrap().holders.remove(0);
             assert_eq!(
@@ -268,14 +272,17 @@ async fn timestamptz_columns_are_refused_outside_utc_until_they_are_converted() 
         let store = open(&server);
         assert!(shedlock.execute(LOCK).await, "{zone}");
         let tried = || Claim { turn: QueuePolicy::Now, ..ours() };
-        match store.claim(&tried()).await {
+        match store.claim(&tried(), ClaimKind::Ordinary).await {
             Ok(status) => assert!(zone == "UTC" && matches!(status.state, State::Waiting { .. }), "{zone}"),
             Err(error) => assert!(zone != "UTC" && error.code() == Code::TIME_ZONE, "{zone}: {error}"),
         }
         assert_eq!(finding(&store).await, Health::Warning);
 
         execute(&convert("timestamp")).await;
-        assert!(matches!(store.claim(&tried()).await.unwrap().state, State::Waiting { .. }), "{zone}");
+        assert!(
+            matches!(store.claim(&tried(), ClaimKind::Ordinary).await.unwrap().state, State::Waiting { .. }),
+            "{zone}"
+        );
         assert!(shedlock.execute(UNLOCK).await);
         let held = ours();
         granted(&store, &held).await;

@@ -6,7 +6,8 @@ use std::sync::Mutex;
 use futures_util::FutureExt as _;
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Claim, ClaimStatus, Note, Owner, Release, ReleaseMode, Result, ServerTime, State, Store as _, Token,
+    Claim, ClaimKind, ClaimStatus, Note, Owner, Release, ReleaseMode, Result, ServerTime, State, Store as _,
+    Token,
 };
 use leasehold_postgres::PostgresStore;
 use leasehold_testbed::faults::proxy::{Fault, Proxy};
@@ -168,7 +169,7 @@ async fn expired_holder_is_replaced_by_a_full_transaction() {
     let old = token(fresh(&store, &dead).await);
     query(&server, "UPDATE leasehold_claim SET until_at = renewed + 1").unwrap();
     assert!(token(fresh(&store, &claim("job")).await) > old);
-    assert_eq!(store.claim(&dead).await.unwrap().state, State::Spent);
+    assert_eq!(store.claim(&dead, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
 }
 
 #[tokio::test]

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon, waits};
 use leasehold_core::{
-    Claim, Ledger as _, Marker, MarkerKind, Record, RecordKind, ReleaseMode, Renewal, Result, State,
-    Store as _,
+    Claim, ClaimKind, Ledger as _, Marker, MarkerKind, Record, RecordKind, ReleaseMode, Renewal, Result,
+    State, Store as _,
 };
 use leasehold_testbed::servers::Server;
 use leasehold_testbed::servers::postgres::{LOGIN, query, url};
@@ -28,7 +28,8 @@ async fn lose_standby(server: &Server) {
     set(server, "synchronous_standby_names", "absent");
     // Commits wait only once the checkpointer has seen the setting too.
     query(server, "CHECKPOINT").unwrap();
-    is_unknown(server, "the first write", open(&url(server)).claim(&claim("probe"))).await;
+    is_unknown(server, "the first write", open(&url(server)).claim(&claim("probe"), ClaimKind::Ordinary))
+        .await;
 }
 
 /// Cancels each wait for the standby until the request ends, and checks that its outcome is unknown.
@@ -63,7 +64,7 @@ async fn cancelled_wait_is_an_unknown_outcome_until_the_standby_is_back() {
 
     let new = claim("new");
     is_unknown(&server, "a first attempt", fresh(&store, &new)).await;
-    is_unknown(&server, "its repeat", store.claim(&new)).await;
+    is_unknown(&server, "its repeat", store.claim(&new, ClaimKind::Ordinary)).await;
     is_unknown(&server, "a set", store.claim_all(&[claim("one"), claim("two")])).await;
     is_unknown(&server, "a renewal", renewed(&store, &held, token)).await;
     let marker = Marker {
@@ -104,11 +105,11 @@ async fn handoff_that_no_standby_has_is_not_reported() {
 
     is_unknown(&server, "the release", store.release(&held.name, held.id, ReleaseMode::Open)).await;
     soon("the notification", waiter.changed(&waiting.name, &cursor)).await.unwrap();
-    is_unknown(&server, "the waiter's claim", waiter.claim_when_woken(&waiting)).await;
-    is_unknown(&server, "its repeat", waiter.claim(&waiting)).await;
+    is_unknown(&server, "the waiter's claim", waiter.claim(&waiting, ClaimKind::Woken)).await;
+    is_unknown(&server, "its repeat", waiter.claim(&waiting, ClaimKind::Ordinary)).await;
 
     set(&server, "synchronous_standby_names", "");
-    assert!(matches!(waiter.claim(&waiting).await.unwrap().state, State::Granted(_)));
+    assert!(matches!(waiter.claim(&waiting, ClaimKind::Ordinary).await.unwrap().state, State::Granted(_)));
 }
 
 #[tokio::test]

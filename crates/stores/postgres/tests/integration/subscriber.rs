@@ -1,7 +1,7 @@
 //! URLs that list a logical subscriber, as before a blue-green upgrade.
 
 use leasehold_conformance::direct::{claim, granted, waits};
-use leasehold_core::{Check, Doctor as _, Error, Health, Store as _};
+use leasehold_core::{Check, ClaimKind, Doctor as _, Error, Health, Store as _};
 use leasehold_postgres::PostgresStore;
 use leasehold_testbed::servers::postgres::{Postgres, query, url};
 use leasehold_testbed::servers::standby::Standby;
@@ -51,7 +51,7 @@ fn stop(source: &mut Server, subscriber: &Server) {
 }
 
 async fn refusal(servers: &[&Server]) -> Error {
-    let error = open(servers).claim(&claim("job")).await.unwrap_err();
+    let error = open(servers).claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.is_retryable() && error.to_string().contains("follows another server"), "{error}");
     error
 }

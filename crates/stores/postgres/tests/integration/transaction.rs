@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, soon};
-use leasehold_core::{Claim, LockMode, QueuePolicy, Release, Renew, Renewal, State, Store as _, Token};
+use leasehold_core::{
+    Claim, ClaimKind, LockMode, QueuePolicy, Release, Renew, Renewal, State, Store as _, Token,
+};
 use leasehold_fence::postgres::KEEP_LEASE;
 use leasehold_postgres::{PostgresStore, advisory};
 use leasehold_testbed::servers::postgres::{Postgres, query, url};
@@ -49,14 +51,17 @@ async fn expired_lease_is_kept_until_the_transaction_ends() {
         execute(&db, &format!("BEGIN ISOLATION LEVEL {level}")).await;
         assert!(keeps_lease(&db, "job", token).await);
         // While the lease is valid, a non-blocking claim returns without waiting for the transaction.
-        let tried = other.claim(&Claim { turn: QueuePolicy::Now, ..claim("job") }).await.unwrap();
+        let tried = other
+            .claim(&Claim { turn: QueuePolicy::Now, ..claim("job") }, ClaimKind::Ordinary)
+            .await
+            .unwrap();
         assert!(matches!(tried.state, State::Waiting { .. }), "{tried:?}");
         let next = claim("job");
         let wanted = next.clone();
         let store = other.clone();
         let acquiring = tokio::spawn(async move {
             loop {
-                let status = store.claim(&wanted).await.unwrap();
+                let status = store.claim(&wanted, ClaimKind::Ordinary).await.unwrap();
                 if let State::Granted(grant) = status.state {
                     return grant.token;
                 }

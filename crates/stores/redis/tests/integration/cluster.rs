@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{
-    BatchResult, Claim, Clock, Cursor, Error, QueuePolicy, Release, ReleaseMode, Renew, Renewal, State,
-    Store, SuspectedLoss, Token,
+    BatchResult, Claim, ClaimKind, Clock, Cursor, Error, QueuePolicy, Release, ReleaseMode, Renew, Renewal,
+    State, Store, SuspectedLoss, Token,
 };
 use leasehold_redis::RedisStore;
 use leasehold_testbed::servers::cluster::{Cluster, ClusterConfig};
@@ -45,7 +46,7 @@ fn store(cluster: &Cluster, options: &str) -> RedisStore {
 
 /// A store whose waiters never poll, because its clock is frozen: only the server can wake them.
 fn non_polling_store(url: &str) -> RedisStore {
-    RedisStore::open_with(&patient(url).parse().unwrap(), Clock::frozen()).unwrap()
+    RedisStore::open_with(&patient(url).parse().unwrap(), Clock::frozen(), PROCESS_VARIABLES).unwrap()
 }
 
 async fn notified(store: &RedisStore, claim: &Claim, cursor: &Cursor) {
@@ -58,7 +59,7 @@ fn claim(text: &str) -> Claim {
 }
 
 async fn granted(store: &RedisStore, claim: &Claim) -> Token {
-    match store.claim(claim).await.unwrap().state {
+    match store.claim(claim, ClaimKind::Ordinary).await.unwrap().state {
         State::Granted(grant) => grant.token,
         other => panic!("{} should be granted: {other:?}", claim.name),
     }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Clock, Cursor, QueuePolicy, ReleaseMode, State, Store};
+use leasehold_core::store_support::PROCESS_VARIABLES;
+use leasehold_core::{Claim, ClaimKind, Clock, Cursor, QueuePolicy, ReleaseMode, State, Store};
 use leasehold_redis::RedisStore;
 use leasehold_testbed::servers::patient;
 use leasehold_testbed::wait;
@@ -25,7 +26,8 @@ fn store(server: &Server) -> RedisStore {
 
 /// A store whose waiters never poll, because its clock is frozen: only the server can wake them.
 fn non_polling_store(server: &Server) -> RedisStore {
-    RedisStore::open_with(&patient(&server.url()).parse().unwrap(), Clock::frozen()).unwrap()
+    RedisStore::open_with(&patient(&server.url()).parse().unwrap(), Clock::frozen(), PROCESS_VARIABLES)
+        .unwrap()
 }
 
 fn claim(text: &str) -> Claim {
@@ -38,7 +40,7 @@ fn command<T: redis::FromRedisValue>(connection: &mut redis::Connection, args: &
 }
 
 async fn waiting(store: &RedisStore, claim: &Claim) -> Cursor {
-    let status = store.claim(claim).await.unwrap();
+    let status = store.claim(claim, ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");
     status.cursor
 }
@@ -64,7 +66,7 @@ async fn removal_of_a_foreign_key_wakes_the_waiter() {
         let _: redis::Value = command(&mut other, removal);
         let result = tokio::time::timeout(TIMEOUT, store.changed(&claim.name, &cursor)).await;
         assert!(matches!(result, Ok(Ok(()))), "{removal:?} must wake the waiter: {result:?}");
-        let state = store.claim(&claim).await.unwrap().state;
+        let state = store.claim(&claim, ClaimKind::Ordinary).await.unwrap().state;
         assert!(matches!(state, State::Granted(_)), "{state:?}");
         store.release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap();
     }
@@ -87,7 +89,7 @@ async fn waiter_polls_without_events() {
         let ended = clock.now();
         loop {
             store.changed(&claim.name, &cursor).await.unwrap();
-            let status = store.claim(&claim).await.unwrap();
+            let status = store.claim(&claim, ClaimKind::Ordinary).await.unwrap();
             if matches!(status.state, State::Granted(_)) {
                 break;
             }
@@ -138,6 +140,9 @@ async fn only_the_first_waiter_subscribes() {
     // No subscription is needed for a Leasehold holder, whose release notifies the next waiter.
     let _: i64 = command(&mut other, &["DEL", "lock:job"]);
     stores[0].changed(&claims[0].name, &cursors[0]).await.unwrap();
-    assert!(matches!(stores[0].claim(&claims[0]).await.unwrap().state, State::Granted(_)));
+    assert!(matches!(
+        stores[0].claim(&claims[0], ClaimKind::Ordinary).await.unwrap().state,
+        State::Granted(_)
+    ));
     wait::until_async("the holder unsubscribes", async || listeners(&mut other) == 0).await;
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use leasehold_core::{Claim, Clock, Ledger as _, LockName, Marker, MarkerKind, QueuePolicy, Store};
+use leasehold_core::{
+    Claim, ClaimKind, Clock, Ledger as _, LockName, Marker, MarkerKind, QueuePolicy, Store,
+};
 use leasehold_redis::RedisStore;
 use leasehold_testbed::servers::redis::query;
 use leasehold_testbed::servers::{Server, or_skip, patient, require};
@@ -50,13 +52,13 @@ async fn lists_without_results(setup: Setup, option: &str) {
     try_join_all(results.iter().map(|result| store.mark(result))).await.unwrap();
     // It ends like a marker's key.
     let held = claim("charge:m:once", QueuePolicy::Any);
-    store.claim(&held).await.unwrap();
+    store.claim(&held, ClaimKind::Ordinary).await.unwrap();
     let mut expected = vec![held.name];
     if !url.contains("redisson") {
         // Only its queue shows a lock that has a waiter and no holder.
         let first = Claim { ttl: Duration::from_secs(1), ..claim("charge:{queued}", QueuePolicy::Fifo) };
-        store.claim(&first).await.unwrap();
-        store.claim(&claim("charge:{queued}", QueuePolicy::Fifo)).await.unwrap();
+        store.claim(&first, ClaimKind::Ordinary).await.unwrap();
+        store.claim(&claim("charge:{queued}", QueuePolicy::Fifo), ClaimKind::Ordinary).await.unwrap();
         host.set_time(now + 1_500_000);
         expected.push(first.name);
     }

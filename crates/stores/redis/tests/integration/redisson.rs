@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{end, granted, renewed};
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{
-    Claim, Clock, Cursor, LockDelay, LockName, Note, QueuePolicy, Release, ReleaseMode, Renewal, State, Store,
+    Claim, ClaimKind, Clock, Cursor, LockDelay, LockName, Note, QueuePolicy, Release, ReleaseMode, Renewal,
+    State, Store,
 };
 use leasehold_redis::RedisStore;
 use leasehold_testbed::servers::cluster::{Cluster, ClusterConfig};
@@ -56,7 +58,7 @@ impl Deployment {
 
     /// Opens a store whose subscribed waiters never poll, because its clock is frozen.
     fn store(&self, layout: &str) -> RedisStore {
-        RedisStore::open_with(&self.url(layout).parse().unwrap(), Clock::frozen()).unwrap()
+        RedisStore::open_with(&self.url(layout).parse().unwrap(), Clock::frozen(), PROCESS_VARIABLES).unwrap()
     }
 
     /// Connects to the server that stores `key`.
@@ -97,7 +99,7 @@ fn claim(text: &str) -> Claim {
 
 /// Submits a claim that must be blocked, and returns its cursor.
 async fn blocked(store: &RedisStore, claim: &Claim) -> Cursor {
-    let status = store.claim(claim).await.unwrap();
+    let status = store.claim(claim, ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(status.state, State::Waiting { .. } | State::Closed(_)), "{status:?}");
     status.cursor
 }

@@ -4,7 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use leasehold_core::{Claim, Clock, QueuePolicy, Release, ReleaseMode, Renew, Renewal, State, Store};
+use leasehold_core::store_support::PROCESS_VARIABLES;
+use leasehold_core::{
+    Claim, ClaimKind, Clock, QueuePolicy, Release, ReleaseMode, Renew, Renewal, State, Store,
+};
 use leasehold_redis::RedisStore;
 use leasehold_testbed::servers::patient;
 
@@ -57,14 +60,18 @@ async fn warm(clients: usize) -> Option<(Server, Vec<Arc<RedisStore>>)> {
     let server = Server::with_clock(&[]).map_err(leasehold_testbed::servers::skip).ok()?;
     // Freeze the clock so that no waiter counts as long-waiting.
     let clock = Clock::frozen();
-    let open =
-        || Arc::new(RedisStore::open_with(&patient(&server.url()).parse().unwrap(), clock.clone()).unwrap());
+    let open = || {
+        Arc::new(
+            RedisStore::open_with(&patient(&server.url()).parse().unwrap(), clock.clone(), PROCESS_VARIABLES)
+                .unwrap(),
+        )
+    };
     let stores: Vec<_> = (0..clients).map(|_| open()).collect();
     for store in &stores {
         let holder = claim("warm", QueuePolicy::Any);
         let waiter = claim("warm", QueuePolicy::Fifo);
-        store.claim(&holder).await.unwrap();
-        store.claim(&waiter).await.unwrap();
+        store.claim(&holder, ClaimKind::Ordinary).await.unwrap();
+        store.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
         store.renew(&[renewal(&holder)]).await.pop().unwrap().unwrap();
         for claim in [&waiter, &holder] {
             store.release(&claim.name, claim.id, ReleaseMode::Open).await.unwrap();
@@ -83,7 +90,7 @@ async fn uncontended_lock_costs_two_scripts() {
     let mut counts = Counts::new(&server);
     for at in 0..100 {
         let claim = claim(&format!("free:{at}"), QueuePolicy::Any);
-        let state = stores[0].claim(&claim).await.unwrap().state;
+        let state = stores[0].claim(&claim, ClaimKind::Ordinary).await.unwrap().state;
         assert!(matches!(state, State::Granted(_)));
     }
     let acquired = counts.since();
@@ -91,9 +98,9 @@ async fn uncontended_lock_costs_two_scripts() {
     assert_eq!(acquired.get("publish"), None);
 
     let held = claim("held", QueuePolicy::Any);
-    stores[0].claim(&held).await.unwrap();
+    stores[0].claim(&held, ClaimKind::Ordinary).await.unwrap();
     counts.since();
-    stores[0].claim(&claim("held", QueuePolicy::Now)).await.unwrap();
+    stores[0].claim(&claim("held", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap();
     let tried = counts.since();
     assert_eq!((scripts(&tried), total(&tried)), (1, 5), "{tried:?}");
     assert_eq!(stores[0].release(&held.name, held.id, ReleaseMode::Open).await.unwrap(), Release::Released);
@@ -138,7 +145,7 @@ async fn hundred_renewals_share_one_script() {
     let Some((server, stores)) = warm(1).await else { return };
     let claims: Vec<Claim> = (0..250).map(|at| claim(&format!("renewed:{at}"), QueuePolicy::Any)).collect();
     for claim in &claims {
-        stores[0].claim(claim).await.unwrap();
+        stores[0].claim(claim, ClaimKind::Ordinary).await.unwrap();
     }
     // These renewals carry the wrong tokens, so a server with native renewals gets only one try.
     stores[0]
@@ -205,7 +212,7 @@ async fn handoffs(waiters: usize) {
     let claims: Vec<Claim> = (0..waiters).map(|_| claim("contended", QueuePolicy::Fifo)).collect();
     let mut cursors = Vec::new();
     for (store, claim) in stores.iter().zip(&claims) {
-        cursors.push(store.claim(claim).await.unwrap().cursor);
+        cursors.push(store.claim(claim, ClaimKind::Ordinary).await.unwrap().cursor);
     }
     let mut counts = Counts::new(&server);
     for at in 0..waiters - 1 {
@@ -216,7 +223,7 @@ async fn handoffs(waiters: usize) {
         );
         let next = &claims[at + 1];
         stores[at + 1].changed(&next.name, &cursors[at + 1]).await.unwrap();
-        let state = stores[at + 1].claim_when_woken(next).await.unwrap().state;
+        let state = stores[at + 1].claim(next, ClaimKind::Woken).await.unwrap().state;
         assert!(matches!(state, State::Granted(grant) if grant.ttl == next.ttl), "{state:?}");
     }
     let counted = counts.since();
@@ -259,7 +266,7 @@ fn filled(script: &str) -> Option<(Server, RedisStore)> {
     let server = Server::start(&[]).unwrap();
     redis::cmd("EVAL").arg(script).arg(0).exec(&mut server.connect()).unwrap();
     let url = format!("{}?timeout=30s", server.url()).parse().unwrap();
-    Some((server, RedisStore::open_with(&url, Clock::frozen()).unwrap()))
+    Some((server, RedisStore::open_with(&url, Clock::frozen(), PROCESS_VARIABLES).unwrap()))
 }
 
 #[tokio::test]
@@ -301,7 +308,10 @@ async fn large_foreign_value_stays_on_the_server() {
     let Some((server, store)) = filled(fill) else { return };
     for name in ["a", "b"] {
         let claim = claim(name, QueuePolicy::Now);
-        assert!(matches!(store.claim(&claim).await.unwrap().state, State::Waiting { .. }));
+        assert!(matches!(
+            store.claim(&claim, ClaimKind::Ordinary).await.unwrap().state,
+            State::Waiting { .. }
+        ));
         assert_eq!(store.inspect(&claim.name).await.unwrap().holders.len(), 1);
     }
     let sent = stat(&server, "total_net_output_bytes");

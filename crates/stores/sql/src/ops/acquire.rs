@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use leasehold_core::store_support::{ClaimKind, batch_result};
-use leasehold_core::{BatchResult, BatchState, Claim, ClaimStatus, Queue, QueuePolicy, Rejection, State};
+use leasehold_core::store_support::batch_result;
+use leasehold_core::{
+    BatchResult, BatchState, Claim, ClaimKind, ClaimStatus, Queue, QueuePolicy, Rejection, State,
+};
 
 use crate::conn::database::Database;
 use crate::error::{Failure, Result};

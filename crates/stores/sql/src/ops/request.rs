@@ -1,7 +1,8 @@
 //! A claim or a release, and what it does to a queue.
 
-use leasehold_core::store_support::ClaimKind;
-use leasehold_core::{Claim, ClaimId, Counter, LockName, Moment, Queue, Rejection, Release, ReleaseMode};
+use leasehold_core::{
+    Claim, ClaimId, ClaimKind, Counter, LockName, Moment, Queue, Rejection, Release, ReleaseMode,
+};
 
 use crate::conn::pool::Priority;
 use crate::ops::transaction::{Role, Target};

@@ -8,10 +8,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::store_support::{ClaimKind, claim_status};
+use leasehold_core::store_support::claim_status;
 use leasehold_core::{
-    BootTime, Claim, ClaimId, ClaimStatus, Grant, LockMode, LockName, Notification, QueuePolicy, Release,
-    ReleaseMode, ServerTime, State, Token, WaiterTag,
+    BootTime, Claim, ClaimId, ClaimKind, ClaimStatus, Grant, LockMode, LockName, Notification, QueuePolicy,
+    Release, ReleaseMode, ServerTime, State, Token, WaiterTag,
 };
 use tokio::sync::OnceCell;
 

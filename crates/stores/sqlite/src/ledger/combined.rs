@@ -1,8 +1,8 @@
 //! The requests that concern a lock and one of its markers. They share transactions as claims and releases do.
 
-use leasehold_core::store_support::ClaimKind;
 use leasehold_core::{
-    Claim, ClaimId, ClaimStatus, Marker, MarkerOutcome, Op, QueuePolicy, Release, Result, State, UnlessMarked,
+    Claim, ClaimId, ClaimKind, ClaimStatus, Marker, MarkerOutcome, Op, QueuePolicy, Release, Result, State,
+    UnlessMarked,
 };
 use rusqlite::params;
 

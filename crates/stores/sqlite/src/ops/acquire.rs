@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use leasehold_core::store_support::{ClaimKind, batch_result, queue_claim_status};
+use leasehold_core::store_support::{batch_result, queue_claim_status};
 use leasehold_core::{
-    BatchResult, BatchState, Claim, ClaimStatus, OnResult, Op, Queue, Rejection, Result, State,
+    BatchResult, BatchState, Claim, ClaimKind, ClaimStatus, OnResult, Op, Queue, Rejection, Result, State,
 };
 
 use crate::state::Client;

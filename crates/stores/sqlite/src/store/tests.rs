@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{
-    Claim, ClaimId, Clock, Code, LockDelay, LockMode, LockName, Note, Op, QueuePolicy, ReleaseMode, Renew,
-    Renewal, State, Store, StoreUrl,
+    Claim, ClaimId, ClaimKind, Clock, Code, LockDelay, LockMode, LockName, Note, Op, QueuePolicy,
+    ReleaseMode, Renew, Renewal, State, Store, StoreUrl,
 };
 
 use super::SqliteStore;
@@ -50,7 +50,7 @@ fn claim() -> Claim {
 }
 
 async fn holds(store: &SqliteStore, claim: &Claim) -> bool {
-    matches!(store.claim(claim).await.unwrap().state, State::Granted(_))
+    matches!(store.claim(claim, ClaimKind::Ordinary).await.unwrap().state, State::Granted(_))
 }
 
 #[tokio::test]
@@ -84,7 +84,7 @@ async fn incompatible_migration_stops_a_running_client() {
     assert!(holds(&old, &claim()).await);
     // Run only the migration. The new version's behaviour is not under test.
     drop(open(&url, BREAKING).unwrap());
-    let error = old.claim(&claim()).await.unwrap_err();
+    let error = old.claim(&claim(), ClaimKind::Ordinary).await.unwrap_err();
     assert_eq!(error.code(), Code::NEWER_SCHEMA, "{error}");
     let error = open(&url, Schema::CURRENT).unwrap_err();
     assert_eq!(error.code(), Code::NEWER_SCHEMA, "{error}");

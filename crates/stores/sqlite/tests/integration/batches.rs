@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use leasehold_conformance::direct::{granted, renewed, soon};
-use leasehold_core::{Claim, Op, QueuePolicy, Release, ReleaseMode, State, Store};
+use leasehold_core::{Claim, ClaimKind, Op, QueuePolicy, Release, ReleaseMode, State, Store};
 
 use crate::support::{claim, connection, open};
 
@@ -69,7 +69,8 @@ async fn a_first_claim_that_timed_out_on_a_locked_file_is_never_granted() {
                 tokio::task::yield_now().await;
             }
         };
-        let (status, error) = tokio::join!(store.claim(&job), soon("the worker is blocked", time_out));
+        let (status, error) =
+            tokio::join!(store.claim(&job, ClaimKind::Ordinary), soon("the worker is blocked", time_out));
         assert!(error.to_string().contains("another process keeps writing"), "{error}");
         assert_eq!((error.outcome_unknown(), status.is_ok()), (!is_first, !is_first));
         assert_eq!(store.inspect(&job.name).await.unwrap().holders.is_empty(), is_first);

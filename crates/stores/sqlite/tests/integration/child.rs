@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Clock, LockDelay, LockMode, QueuePolicy, Release, ReleaseMode, Store};
+use leasehold_core::{
+    Claim, ClaimKind, Clock, LockDelay, LockMode, QueuePolicy, Release, ReleaseMode, Store,
+};
 
 use crate::support::{acquire, claim, connection, open, recv_from_parent, role, send_to_parent};
 
@@ -42,10 +44,10 @@ async fn run_role() {
             let mine = Claim { share: LockMode::UPGRADEABLE, ..claim("a", QueuePolicy::Any) };
             acquire(&store, &mine).await;
             let upgrade = Claim { share: LockMode::EXCLUSIVE, reshape: 1, ..mine.clone() };
-            store.claim(&upgrade).await.unwrap();
+            store.claim(&upgrade, ClaimKind::Ordinary).await.unwrap();
             send_to_parent("upgrading");
             recv_from_parent();
-            store.claim(&Claim { reshape: 2, ..mine }).await.unwrap();
+            store.claim(&Claim { reshape: 2, ..mine }, ClaimKind::Ordinary).await.unwrap();
             recv_from_parent();
         }
         // Holds a lease with the given lock delay and minimum hold time, in milliseconds.

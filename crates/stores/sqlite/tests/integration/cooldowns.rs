@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use leasehold_core::{Claim, Clock, LockDelay, LockMode, QueuePolicy, Release, ReleaseMode, State, Store};
+use leasehold_core::{
+    Claim, ClaimKind, Clock, LockDelay, LockMode, QueuePolicy, Release, ReleaseMode, State, Store,
+};
 use leasehold_sqlite::SqliteStore;
 
 use crate::faults::copy;
@@ -30,14 +32,14 @@ async fn killed_holder_starts_its_lock_delay_at_once() {
     let mut holder = ChildProcess::start("lock-delay", &[path.to_str().unwrap(), "800", "0"]);
     holder.recv();
     let mine = claim("a", QueuePolicy::Fifo);
-    let status = store.claim(&mine).await.unwrap();
+    let status = store.claim(&mine, ClaimKind::Ordinary).await.unwrap();
     let clock = Clock::system();
     let killed = clock.now();
     let wait = store.changed(&mine.name, &status.cursor);
     holder.kill();
     // The waiter is notified of the holder's death and records the cooldown itself.
     tokio::time::timeout(Duration::from_secs(10), wait).await.expect("the death wakes the waiter").unwrap();
-    let state = store.claim(&mine).await.unwrap().state;
+    let state = store.claim(&mine, ClaimKind::Ordinary).await.unwrap().state;
     let listed = store.list("", None).await.unwrap();
     // After a stall the cooldown may be over.
     if clock.now().since(killed) < delay {
@@ -73,7 +75,7 @@ async fn lock_delay_starts_when_the_anchor_closes() {
     let holder = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
     let anchored =
         Claim { anchored: true, aftermath: delayed(Duration::from_secs(60)), ..claim("a", QueuePolicy::Now) };
-    granted(&holder.claim(&anchored).await.unwrap());
+    granted(&holder.claim(&anchored, ClaimKind::Ordinary).await.unwrap());
     let anchor = holder.anchor().await.unwrap();
     // Advance far past the TTL with no request in between.
     clock.advance(Duration::from_secs(3600));
@@ -84,10 +86,10 @@ async fn lock_delay_starts_when_the_anchor_closes() {
         Duration::from_secs(60),
         "from now, not from the end of its ttl"
     );
-    let state = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap().state;
+    let state = store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap().state;
     assert!(matches!(state, State::Closed(_)), "{state:?}");
     clock.advance(Duration::from_secs(61));
-    granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
+    granted(&store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap());
 }
 
 /// Acquires leases, simulates a reboot after `up`, and reopens the file `off` seconds later.
@@ -95,7 +97,7 @@ async fn reopen_after_reboot(path: &Path, claims: &[Claim], up: Duration, off: i
     let clock = Clock::frozen();
     let store = SqliteStore::open_with(&url(path), clock.clone()).unwrap();
     for claim in claims {
-        granted(&store.claim(claim).await.unwrap());
+        granted(&store.claim(claim, ClaimKind::Ordinary).await.unwrap());
     }
     clock.advance(up);
     store.close().await.unwrap();
@@ -129,7 +131,7 @@ async fn cooldown_after_a_reboot_follows_the_wall_clock() {
     assert_eq!(store.list("", None).await.unwrap(), names);
     let closed = store.inspect(&names[0]).await.unwrap().closed.unwrap();
     assert_eq!(closed.by, *claims[0].owner);
-    granted(&store.claim(&claim("none", QueuePolicy::Now)).await.unwrap());
+    granted(&store.claim(&claim("none", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap());
 }
 
 #[tokio::test]
@@ -150,8 +152,8 @@ async fn longer_cooldown_wins_after_a_reboot() {
     let cooldown = Claim { share, ..claim("a", QueuePolicy::Now) };
     let dies = Claim { share, aftermath: delayed(Duration::from_secs(60)), ..claim("a", QueuePolicy::Now) };
     let store = open(&path);
-    granted(&store.claim(&cooldown).await.unwrap());
-    granted(&store.claim(&dies).await.unwrap());
+    granted(&store.claim(&cooldown, ClaimKind::Ordinary).await.unwrap());
+    granted(&store.claim(&dies, ClaimKind::Ordinary).await.unwrap());
     let mode = ReleaseMode::Closed { lasting: Duration::from_secs(3600), note: leasehold_core::Note::NONE };
     store.release(&cooldown.name, cooldown.id, mode).await.unwrap();
     store.close().await.unwrap();
@@ -169,7 +171,7 @@ async fn restored_copy_ends_only_the_leases_of_dead_holders() {
     dead.recv();
     let alive = open(&path);
     let mine = Claim { aftermath: delayed(Duration::from_secs(60)), ..claim("mine", QueuePolicy::Now) };
-    granted(&alive.claim(&mine).await.unwrap());
+    granted(&alive.claim(&mine, ClaimKind::Ordinary).await.unwrap());
     copy(&path, &backup);
     dead.kill();
     std::fs::remove_file(&path).unwrap();

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use leasehold_core::{
-    Claim, Clock, Code, Ledger, Marker, MarkerKind, MarkerOutcome, Note, QueuePolicy, Release, ReleaseMode,
-    Renew, Renewal, State, Store, StoreErrorKind, Token,
+    Claim, ClaimKind, Clock, Code, Ledger, Marker, MarkerKind, MarkerOutcome, Note, QueuePolicy, Release,
+    ReleaseMode, Renew, Renewal, State, Store, StoreErrorKind, Token,
 };
 use leasehold_sqlite::SqliteStore;
 
@@ -40,9 +40,9 @@ async fn reboot_ends_claims_and_keeps_markers_and_cooldowns() {
     let store = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
     let held = claim("held", QueuePolicy::Now);
     let cooling = claim("shut", QueuePolicy::Now);
-    let last = granted(&store.claim(&held).await.unwrap()).token;
-    store.claim(&claim("held", QueuePolicy::Any)).await.unwrap();
-    granted(&store.claim(&cooling).await.unwrap());
+    let last = granted(&store.claim(&held, ClaimKind::Ordinary).await.unwrap()).token;
+    store.claim(&claim("held", QueuePolicy::Any), ClaimKind::Ordinary).await.unwrap();
+    granted(&store.claim(&cooling, ClaimKind::Ordinary).await.unwrap());
     let mode = ReleaseMode::Closed { lasting: Duration::from_secs(3600), note: Note::NONE };
     store.release(&cooling.name, cooling.id, mode).await.unwrap();
     let ledger = store.ledger().unwrap();
@@ -62,7 +62,10 @@ async fn reboot_ends_claims_and_keeps_markers_and_cooldowns() {
         panic!("the marker is gone")
     };
     assert_eq!((status.lasting.as_secs(), status.age.as_secs()), (1800, 1800));
-    assert!(granted(&store.claim(&claim("held", QueuePolicy::Now)).await.unwrap()).token > last);
+    assert!(
+        granted(&store.claim(&claim("held", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap()).token
+            > last
+    );
     assert_eq!(renewed(&store, &held, last).await.unwrap(), Renewal::Lost);
 }
 
@@ -89,14 +92,14 @@ async fn tokens_increase_across_a_power_cut_and_a_clock_reset() {
     let store = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
     // Advance past the file's initial token high-water mark, so that it must be raised.
     clock.advance(Duration::from_secs(600));
-    let last = granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap()).token;
+    let last = granted(&store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap()).token;
     store.close().await.unwrap();
     // Simulate a power cut that loses all non-durable commits and resets the wall clock.
     reboot(&path);
     sql(&path, "UPDATE state SET last = 1");
     clock.step_wall(-1_700_000_000_000_000);
     let store = SqliteStore::open_with(&url(&path), clock).unwrap();
-    let next = granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap()).token;
+    let next = granted(&store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap()).token;
     assert!(next > last, "tokens must rise over a power cut: {next} after {last}");
 }
 
@@ -106,10 +109,10 @@ async fn use_by_another_kernel_fails_every_operation() {
     let path = dir.path().join("locks.db");
     let store = open(&path);
     let mine = claim("a", QueuePolicy::Now);
-    let token = granted(&store.claim(&mine).await.unwrap()).token;
+    let token = granted(&store.claim(&mine, ClaimKind::Ordinary).await.unwrap()).token;
     sql(&path, "UPDATE state SET boot = 'of another kernel'");
     for error in [
-        store.claim(&claim("b", QueuePolicy::Now)).await.unwrap_err(),
+        store.claim(&claim("b", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap_err(),
         renewed(&store, &mine, token).await.unwrap_err(),
         store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap_err(),
         store.inspect(&mine.name).await.unwrap_err(),
@@ -126,7 +129,7 @@ async fn replacing_the_file_loses_its_leases() {
     let store = open(&path);
     let elsewhere = open(&dir.path().join("other.db"));
     let mine = claim("a", QueuePolicy::Now);
-    let token = granted(&store.claim(&mine).await.unwrap()).token;
+    let token = granted(&store.claim(&mine, ClaimKind::Ordinary).await.unwrap()).token;
     elsewhere.close().await.unwrap();
     std::fs::rename(dir.path().join("other.db"), &path).unwrap();
     for suffix in ["-wal", "-shm"] {
@@ -140,7 +143,7 @@ async fn replacing_the_file_loses_its_leases() {
     // A fresh process and this one see the same file.
     let mut other = ChildProcess::start("hold", &[path.to_str().unwrap()]);
     other.recv();
-    let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
+    let busy = store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }));
     other.kill();
 }
@@ -152,10 +155,13 @@ async fn removing_the_file_loses_its_leases() {
     let path = dir.path().join("locks.db");
     let store = open(&path);
     let mine = claim("a", QueuePolicy::Now);
-    let token = granted(&store.claim(&mine).await.unwrap()).token;
+    let token = granted(&store.claim(&mine, ClaimKind::Ordinary).await.unwrap()).token;
     std::fs::remove_file(&path).unwrap();
     assert_eq!(renewed(&store, &mine, token).await.unwrap(), Renewal::Lost);
-    assert!(granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap()).token > token);
+    assert!(
+        granted(&store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap()).token
+            > token
+    );
     assert!(path.exists());
 }
 
@@ -176,14 +182,17 @@ async fn restored_copy_revives_no_dead_holder() {
     holder.kill();
     // The next client removes the dead holder's files. Restoring the copy then brings its rows back.
     let store = open(&path);
-    granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
+    granted(&store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap());
     store.close().await.unwrap();
     for suffix in ["-wal", "-shm"] {
         std::fs::remove_file(dir.path().join(format!("locks.db{suffix}"))).unwrap();
     }
     std::fs::rename(&backup, &path).unwrap();
     let store = open(&path);
-    assert!(granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap()).token.get() > last);
+    assert!(
+        granted(&store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap()).token.get()
+            > last
+    );
 }
 
 #[tokio::test]
@@ -196,7 +205,7 @@ async fn deleting_the_run_directory_frees_no_lease() {
     // Older versions of Windows keep the name of a deleted file until it is closed.
     assert!(std::fs::remove_dir_all(dir.path().join("locks.db-run")).is_ok() || cfg!(windows));
     let store = open(&path);
-    let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
+    let busy = store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }), "the holder is still alive: {busy:?}");
     holder.kill();
 }
@@ -207,11 +216,11 @@ async fn a_closed_store_keeps_its_leases_while_the_process_lives() {
     let path = dir.path().join("locks.db");
     let store = open(&path);
     let other = open(&path);
-    granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
+    granted(&store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap());
     store.close().await.unwrap();
-    let busy = other.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
+    let busy = other.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }));
-    let error = store.claim(&claim("b", QueuePolicy::Now)).await.unwrap_err();
+    let error = store.claim(&claim("b", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap_err();
     assert!(!error.outcome_unknown(), "{error}");
 }
 
@@ -226,7 +235,7 @@ async fn full_disk_is_reported_and_releases_still_work() {
     let store = open(&path);
     let held: Vec<Claim> = (0..20).map(|index| claim(&format!("held-{index}"), QueuePolicy::Now)).collect();
     for mine in &held {
-        granted(&store.claim(mine).await.unwrap());
+        granted(&store.claim(mine, ClaimKind::Ordinary).await.unwrap());
     }
     let filler = dir.path().join("filler");
     let fill = || {
@@ -242,7 +251,7 @@ async fn full_disk_is_reported_and_releases_still_work() {
             note: Note::parse(&"x".repeat(1000)).unwrap(),
             ..claim(&format!("n{index}"), QueuePolicy::Now)
         };
-        if let Err(error) = store.claim(&mine).await {
+        if let Err(error) = store.claim(&mine, ClaimKind::Ordinary).await {
             refused = Some(error);
             break;
         }
@@ -256,7 +265,7 @@ async fn full_disk_is_reported_and_releases_still_work() {
         assert_eq!(store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap(), Release::Released);
     }
     std::fs::remove_file(&filler).unwrap();
-    granted(&store.claim(&claim("again", QueuePolicy::Now)).await.unwrap());
+    granted(&store.claim(&claim("again", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap());
 }
 
 #[tokio::test]
@@ -275,7 +284,7 @@ async fn a_time_namespace_sees_the_same_leases() {
     let seen = store.inspect(&name("a")).await.unwrap();
     let left = seen.holders[0].left;
     assert!(left <= Duration::from_secs(30) && left > Duration::from_secs(20), "{left:?}");
-    let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
+    let busy = store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }));
     holder.send("");
     assert_eq!(holder.recv(), "released");

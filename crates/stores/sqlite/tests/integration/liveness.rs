@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, ClaimId, Clock, QueuePolicy, Release, ReleaseMode, State, Store};
+use leasehold_core::{Claim, ClaimId, ClaimKind, Clock, QueuePolicy, Release, ReleaseMode, State, Store};
 use leasehold_sqlite::SqliteStore;
 
 use crate::support::{ChildProcess, claim, granted, name, open};
@@ -17,13 +17,13 @@ async fn killed_holder_frees_its_lease_at_once() {
     let mut holder = ChildProcess::start("hold", &[path.to_str().unwrap()]);
     holder.recv();
     let mine = claim("a", QueuePolicy::Any);
-    let status = store.claim(&mine).await.unwrap();
+    let status = store.claim(&mine, ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(status.state, State::Waiting { .. }));
     holder.kill();
     // The timeout is well below the lease's 30 s TTL.
     let woken =
         tokio::time::timeout(Duration::from_secs(10), store.changed(&mine.name, &status.cursor)).await;
-    let state = store.claim(&mine).await.unwrap().state;
+    let state = store.claim(&mine, ClaimKind::Ordinary).await.unwrap().state;
     assert!(matches!(state, State::Granted(_)), "a killed holder's lease must be free: {state:?}");
     woken.expect("the holder's death wakes the waiter").unwrap();
 }
@@ -35,11 +35,11 @@ async fn try_acquires_the_lock_of_a_dead_holder() {
     let store = open(&path);
     let mut holder = ChildProcess::start("hold", &[path.to_str().unwrap()]);
     let old: u64 = holder.recv().parse().unwrap();
-    let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
+    let busy = store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }));
     holder.kill();
     assert!(store.list("", None).await.unwrap().is_empty(), "a dead holder must not be listed");
-    let grant = granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
+    let grant = granted(&store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap());
     assert!(grant.token.get() > old);
 }
 
@@ -54,11 +54,11 @@ async fn a_release_wakes_a_waiter_of_another_process() {
     for _ in 0..200 {
         assert_eq!(other.recv(), "held");
         let mine = claim("a", QueuePolicy::Fifo);
-        let status = store.claim(&mine).await.unwrap();
+        let status = store.claim(&mine, ClaimKind::Ordinary).await.unwrap();
         let wait = store.changed(&mine.name, &status.cursor);
         other.send("go");
         tokio::time::timeout(Duration::from_secs(10), wait).await.expect("the release woke us").unwrap();
-        granted(&store.claim(&mine).await.unwrap());
+        granted(&store.claim(&mine, ClaimKind::Ordinary).await.unwrap());
         let now = clock.now().as_nanos();
         let released: u64 = other.recv().parse().unwrap();
         took.push(Duration::from_nanos(now - released));
@@ -77,11 +77,11 @@ async fn detached_lease_outlives_its_process_and_is_released_by_id() {
     let id = u128::from_str_radix(&other.recv(), 16).unwrap();
     other.expect_success();
     let store = open(&path);
-    let busy = store.claim(&claim("a", QueuePolicy::Now)).await.unwrap();
+    let busy = store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }), "a detached lease must outlive its process");
     let id = ClaimId::from_bytes(id.to_be_bytes());
     assert_eq!(store.release(&name("a"), id, ReleaseMode::Open).await.unwrap(), Release::Released);
-    granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
+    granted(&store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap());
 }
 
 #[cfg(unix)]
@@ -91,7 +91,7 @@ async fn frozen_waiter_with_a_full_socket_blocks_nobody_and_is_woken() {
     let path = dir.path().join("locks.db");
     let store = open(&path);
     let mine = claim("a", QueuePolicy::Now);
-    granted(&store.claim(&mine).await.unwrap());
+    granted(&store.claim(&mine, ClaimKind::Ordinary).await.unwrap());
     let mut other = ChildProcess::start("hold", &[path.to_str().unwrap()]);
     let clock = Clock::system();
     until("the child is queued", async || !store.inspect(&mine.name).await.unwrap().waiters.is_empty()).await;
@@ -104,7 +104,7 @@ async fn frozen_waiter_with_a_full_socket_blocks_nobody_and_is_woken() {
     let start = clock.now();
     for _ in 0..40 {
         let waiter = claim("a", QueuePolicy::Any);
-        store.claim(&waiter).await.unwrap();
+        store.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
         store.release(&waiter.name, waiter.id, ReleaseMode::Open).await.unwrap();
     }
     store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
@@ -117,7 +117,7 @@ async fn frozen_waiter_with_a_full_socket_blocks_nobody_and_is_woken() {
 
 /// Checks that `mine` has to wait, and that it is woken and granted after `end`.
 async fn waits_until(store: &SqliteStore, mine: &Claim, end: impl FnOnce()) {
-    let status = store.claim(mine).await.unwrap();
+    let status = store.claim(mine, ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");
     let mut wait = std::pin::pin!(store.changed(&mine.name, &status.cursor));
     assert!(
@@ -126,7 +126,7 @@ async fn waits_until(store: &SqliteStore, mine: &Claim, end: impl FnOnce()) {
     );
     end();
     tokio::time::timeout(Duration::from_secs(10), wait).await.expect("the waiter is woken").unwrap();
-    granted(&store.claim(mine).await.unwrap());
+    granted(&store.claim(mine, ClaimKind::Ordinary).await.unwrap());
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use leasehold_core::{Code, Error, QueuePolicy, ReleaseMode, Store, StoreErrorKind};
+use leasehold_core::{ClaimKind, Code, Error, QueuePolicy, ReleaseMode, Store, StoreErrorKind};
 use leasehold_sqlite::SqliteStore;
 
 use crate::support::{ChildProcess, acquire, claim, granted, open, sql, url};
@@ -169,7 +169,7 @@ async fn group_option_applies_to_all_files() {
             return;
         }
     };
-    granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
+    granted(&store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap());
     let mut pending = vec![dir.path().to_owned()];
     let mut seen = 0;
     while let Some(directory) = pending.pop() {
@@ -231,7 +231,7 @@ async fn stale_wal_is_not_replayed_into_a_new_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("locks.db");
     let store = open(&path);
-    granted(&store.claim(&claim("old", QueuePolicy::Now)).await.unwrap());
+    granted(&store.claim(&claim("old", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap());
     store.close().await.unwrap();
     std::fs::remove_file(&path).unwrap();
     assert!(std::fs::metadata(dir.path().join("locks.db-wal")).unwrap().len() > 0);
@@ -248,7 +248,7 @@ async fn short_lived_clients_keep_the_wal_small() {
     for _ in 0..200 {
         let store = open(&path);
         let mine = claim("x", QueuePolicy::Now);
-        granted(&store.claim(&mine).await.unwrap());
+        granted(&store.claim(&mine, ClaimKind::Ordinary).await.unwrap());
         store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
         store.close().await.unwrap();
         longest = longest.max(std::fs::metadata(dir.path().join("locks.db-wal")).unwrap().len());
@@ -305,12 +305,12 @@ async fn slow_writer_is_waited_for() {
     assert_eq!(hog.recv(), "writing");
     let mine = claim("a", QueuePolicy::Now);
     hog.send("two seconds");
-    granted(&store.claim(&mine).await.unwrap());
+    granted(&store.claim(&mine, ClaimKind::Ordinary).await.unwrap());
     // A writer that never finishes causes a clear error, and the request is not executed.
     hog.send("for ever");
     assert_eq!(hog.recv(), "ended");
     assert_eq!(hog.recv(), "writing");
-    let error = store.claim(&claim("b", QueuePolicy::Now)).await.unwrap_err();
+    let error = store.claim(&claim("b", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.is_retryable() && !error.outcome_unknown(), "{error}");
     assert!(!error.to_string().contains("database is locked"), "{error}");
     hog.kill();

@@ -6,7 +6,9 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use leasehold_conformance::direct;
-use leasehold_core::{Claim, ClaimStatus, Grant, LockName, Owner, QueuePolicy, State, Store, StoreUrl};
+use leasehold_core::{
+    Claim, ClaimKind, ClaimStatus, Grant, LockName, Owner, QueuePolicy, State, Store, StoreUrl,
+};
 use leasehold_sqlite::SqliteStore;
 
 /// Longer than any working operation takes.
@@ -40,7 +42,7 @@ pub(crate) fn granted(status: &ClaimStatus) -> Grant {
 pub(crate) async fn acquire(store: &SqliteStore, claim: &Claim) -> Grant {
     let done = async {
         loop {
-            let status = store.claim(claim).await.unwrap();
+            let status = store.claim(claim, ClaimKind::Ordinary).await.unwrap();
             if let State::Granted(grant) = status.state {
                 return grant;
             }

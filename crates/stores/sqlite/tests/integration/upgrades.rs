@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use leasehold_core::{BatchResult, Claim, LockMode, QueuePolicy, ReleaseMode, Renewal, State, Store};
+use leasehold_core::{
+    BatchResult, Claim, ClaimKind, LockMode, QueuePolicy, ReleaseMode, Renewal, State, Store,
+};
 
 use crate::faults::renewed;
 use crate::support::{ChildProcess, LONG, acquire, claim, granted, name, open};
@@ -27,8 +29,8 @@ async fn upgrade_proceeds_when_the_other_reader_ends() {
         let mut other = ChildProcess::start("read", &[path.to_str().unwrap()]);
         other.recv();
         let mine = upgradeable();
-        granted(&store.claim(&mine).await.unwrap());
-        let status = store.claim(&writer(&mine)).await.unwrap();
+        granted(&store.claim(&mine, ClaimKind::Ordinary).await.unwrap());
+        let status = store.claim(&writer(&mine), ClaimKind::Ordinary).await.unwrap();
         assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");
         let mut wait = std::pin::pin!(store.changed(&mine.name, &status.cursor));
         assert!(tokio::time::timeout(SETTLE, &mut wait).await.is_err(), "nothing has changed yet");
@@ -38,7 +40,7 @@ async fn upgrade_proceeds_when_the_other_reader_ends() {
             other.kill();
         }
         tokio::time::timeout(Duration::from_secs(10), wait).await.expect(ends_by).unwrap();
-        granted(&store.claim(&writer(&mine)).await.unwrap());
+        granted(&store.claim(&writer(&mine), ClaimKind::Ordinary).await.unwrap());
         store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
     }
 }
@@ -52,13 +54,13 @@ async fn detached_lease_is_woken_for_its_upgrade() {
     let mut other = ChildProcess::start("read", &[path.to_str().unwrap()]);
     other.recv();
     let mine = upgradeable();
-    granted(&store.claim(&mine).await.unwrap());
-    let status = store.claim(&writer(&mine)).await.unwrap();
+    granted(&store.claim(&mine, ClaimKind::Ordinary).await.unwrap());
+    let status = store.claim(&writer(&mine), ClaimKind::Ordinary).await.unwrap();
     let mut wait = std::pin::pin!(store.changed(&mine.name, &status.cursor));
     assert!(tokio::time::timeout(SETTLE, &mut wait).await.is_err(), "nothing has changed yet");
     other.send("go");
     tokio::time::timeout(Duration::from_secs(10), wait).await.expect("the upgrade is woken").unwrap();
-    granted(&store.claim(&writer(&mine)).await.unwrap());
+    granted(&store.claim(&writer(&mine), ClaimKind::Ordinary).await.unwrap());
 }
 
 #[tokio::test]
@@ -67,12 +69,12 @@ async fn reader_proceeds_when_a_pending_upgrade_ends() {
     let path = dir.path().join("locks.db");
     let store = open(&path);
     let reader = Claim { share: LockMode::SHARED, ..claim("a", QueuePolicy::Any) };
-    granted(&store.claim(&reader).await.unwrap());
+    granted(&store.claim(&reader, ClaimKind::Ordinary).await.unwrap());
     for ends_by in ["giving up", "death"] {
         let mut other = ChildProcess::start("upgrade", &[path.to_str().unwrap()]);
         other.recv();
         let mine = Claim { share: LockMode::SHARED, ..claim("a", QueuePolicy::Fifo) };
-        let status = store.claim(&mine).await.unwrap();
+        let status = store.claim(&mine, ClaimKind::Ordinary).await.unwrap();
         assert!(
             matches!(status.state, State::Waiting { .. }),
             "a pending upgrade must block readers: {status:?}"
@@ -85,7 +87,7 @@ async fn reader_proceeds_when_a_pending_upgrade_ends() {
             other.send("give up");
         }
         tokio::time::timeout(Duration::from_secs(10), wait).await.expect(ends_by).unwrap();
-        granted(&store.claim(&mine).await.unwrap());
+        granted(&store.claim(&mine, ClaimKind::Ordinary).await.unwrap());
         store.release(&mine.name, mine.id, ReleaseMode::Open).await.unwrap();
     }
 }
@@ -99,10 +101,10 @@ async fn transferred_lease_outlives_its_first_process() {
     let id = u128::from_str_radix(&other.recv(), 16).unwrap();
     let old = leasehold_core::ClaimId::from_bytes(id.to_be_bytes());
     let successor = Claim { succeeds: Some(old), ..claim("a", QueuePolicy::Now) };
-    let token = granted(&store.claim(&successor).await.unwrap()).token;
+    let token = granted(&store.claim(&successor, ClaimKind::Ordinary).await.unwrap()).token;
     other.expect_success();
     assert!(matches!(renewed(&store, &successor, token).await.unwrap(), Renewal::Kept { .. }));
-    let busy = open(&path).claim(&claim("a", QueuePolicy::Now)).await.unwrap();
+    let busy = open(&path).claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(busy.state, State::Waiting { .. }), "{busy:?}");
 }
 

@@ -1,6 +1,6 @@
 //! The guards that only Windows needs.
 
-use leasehold_core::{Code, QueuePolicy, State, Store};
+use leasehold_core::{ClaimKind, Code, QueuePolicy, State, Store};
 use leasehold_sqlite::SqliteStore;
 
 use crate::support::{ChildProcess, claim, connection, granted, open, sql, url};
@@ -16,7 +16,7 @@ async fn a_changed_boot_time_ends_no_lease_of_a_running_client() {
     assert!(error.to_string().contains("is still running"), "{error}");
     assert_eq!(connection(&path).query_row("SELECT count(*) FROM member", [], |row| row.get(0)), Ok(1));
     holder.kill();
-    granted(&open(&path).claim(&claim("a", QueuePolicy::Now)).await.unwrap());
+    granted(&open(&path).claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap());
 }
 
 #[tokio::test]
@@ -25,9 +25,10 @@ async fn every_spelling_of_the_path_has_the_same_locks() {
     let path = dir.path().join("locks.db");
     let store = open(&path);
     let text = path.to_str().unwrap();
-    granted(&store.claim(&claim("a", QueuePolicy::Now)).await.unwrap());
+    granted(&store.claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap());
     for other in [text.to_uppercase(), format!("///{}", text.replace('\\', "/")), format!(r"\\?\{text}")] {
-        let status = open(other.as_ref()).claim(&claim("a", QueuePolicy::Now)).await.unwrap();
+        let status =
+            open(other.as_ref()).claim(&claim("a", QueuePolicy::Now), ClaimKind::Ordinary).await.unwrap();
         assert!(matches!(status.state, State::Waiting { .. }), "{other}: {status:?}");
     }
 }

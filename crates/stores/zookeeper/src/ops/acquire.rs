@@ -8,10 +8,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{Either, TryFutureExt as _, join};
-use leasehold_core::store_support::{ClaimKind, claim_status, mode_conflict};
+use leasehold_core::store_support::{claim_status, mode_conflict};
 use leasehold_core::{
-    BootTime, Claim, ClaimId, ClaimStatus, Grant, LockName, QueuePolicy, Rejection, State, StoreErrorKind,
-    TOMBSTONE_TTL, Verdict, admit, fault,
+    BootTime, Claim, ClaimId, ClaimKind, ClaimStatus, Grant, LockName, QueuePolicy, Rejection, State,
+    StoreErrorKind, TOMBSTONE_TTL, Verdict, admit, fault,
 };
 
 use crate::conn::Session;

@@ -8,8 +8,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use leasehold_core::store_support::ClaimKind;
-use leasehold_core::{BootTime, Claim, LockDelay, Renew, SHORT_GRANT, StoreErrorKind};
+use leasehold_core::{BootTime, Claim, ClaimKind, LockDelay, Renew, SHORT_GRANT, StoreErrorKind};
 
 use crate::conn::Session;
 use crate::error::{Failure, Result};

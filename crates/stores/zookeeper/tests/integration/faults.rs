@@ -16,9 +16,10 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use leasehold_conformance::direct::{TIMEOUT, claim, end, granted, renewed, soon, waits};
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{
-    Claim, ClaimId, Clock, QueuePolicy, Release, ReleaseMode, Renewal, State, Store, SuspectedLoss,
-    WAITER_TTL,
+    Claim, ClaimId, ClaimKind, Clock, QueuePolicy, Release, ReleaseMode, Renewal, State, Store,
+    SuspectedLoss, WAITER_TTL,
 };
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::zookeeper::{self, Ensemble, ZooKeeper, url};
@@ -49,7 +50,7 @@ async fn lease_is_lost_when_its_node_is_deleted() {
     let store = open(&url(&server));
     let held = claim("job");
     let token = granted(&store, &held).await;
-    let status = store.claim(&held).await.unwrap();
+    let status = store.claim(&held, ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
     let client = zookeeper::client(&server).await.unwrap();
     let [node] = &nodes(&client, "job").await[..] else { panic!("expected one node") };
@@ -59,7 +60,7 @@ async fn lease_is_lost_when_its_node_is_deleted() {
         matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost),
         "a lease whose node was deleted must be lost"
     );
-    assert_eq!(store.claim(&held).await.unwrap().state, State::Spent);
+    assert_eq!(store.claim(&held, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
     assert!(nodes(&client, "job").await.is_empty(), "a renewal creates nothing");
 }
 
@@ -75,11 +76,11 @@ async fn node_is_adopted_after_a_lost_response() {
     let client = zookeeper::client(&server).await.unwrap();
     let held = claim("job");
     proxy.drop_next_replies(1);
-    let error = store.claim(&held).await.unwrap_err();
+    let error = store.claim(&held, ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.outcome_unknown(), "{error}");
     let token = soon("the claim is granted", async {
         loop {
-            match store.claim(&held).await {
+            match store.claim(&held, ClaimKind::Ordinary).await {
                 Ok(status) => match status.state {
                     State::Granted(grant) => break grant.token,
                     other => panic!("{other:?}"),
@@ -106,7 +107,7 @@ async fn release_after_a_lost_response_leaves_no_node() {
     end(&store, &first).await;
     let held = claim("job");
     proxy.drop_next_replies(1);
-    store.claim(&held).await.unwrap_err();
+    store.claim(&held, ClaimKind::Ordinary).await.unwrap_err();
     soon("the claim is released", async {
         while let Err(error) = store.release(&held.name, held.id, ReleaseMode::Open).await {
             assert!(error.is_retryable(), "{error}");
@@ -115,7 +116,7 @@ async fn release_after_a_lost_response_leaves_no_node() {
     .await;
     let client = zookeeper::client(&server).await.unwrap();
     assert!(nodes(&client, "job").await.is_empty());
-    assert_eq!(store.claim(&held).await.unwrap().state, State::Spent);
+    assert_eq!(store.claim(&held, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
 }
 
 #[tokio::test]
@@ -126,7 +127,7 @@ async fn node_of_another_session_is_never_adopted() {
     let held = claim("job");
     let token = granted(&store, &held).await;
     // Another client with the same claim ID sees the grant, but with a TTL of zero.
-    let State::Granted(grant) = other.claim(&held).await.unwrap().state else {
+    let State::Granted(grant) = other.claim(&held, ClaimKind::Ordinary).await.unwrap().state else {
         panic!("the claim must be reported as granted")
     };
     assert_eq!(
@@ -145,7 +146,7 @@ async fn claim_after_its_release_is_never_granted() {
     let late = claim("job");
     assert_eq!(end(&other, &late).await, Release::NotHeld);
     assert_eq!(
-        store.claim(&late).await.unwrap().state,
+        store.claim(&late, ClaimKind::Ordinary).await.unwrap().state,
         State::Spent,
         "a claim that arrives after its release must be refused"
     );
@@ -196,7 +197,7 @@ async fn partitioned_session_warns_and_then_loses_all_its_leases() {
             matches!(renewed(&store, claim, token).await, Ok(Renewal::Lost))
         })
         .await;
-        assert_eq!(store.claim(claim).await.unwrap().state, State::Spent);
+        assert_eq!(store.claim(claim, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
     }
 }
 
@@ -215,7 +216,7 @@ async fn abandoned_claims_expire_in_a_live_session() {
     soon("the abandoned lease and queue position expire", other.changed(&kept.name, &cursor)).await.unwrap();
     let token = granted(&other, &kept).await;
     assert!(matches!(renewed(&other, &kept, token).await.unwrap(), Renewal::Kept { .. }));
-    assert_eq!(store.claim(&held).await.unwrap().state, State::Spent);
+    assert_eq!(store.claim(&held, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
 }
 
 /// A client that missed the grant repeats its claim just as the lease expires.
@@ -223,11 +224,13 @@ async fn abandoned_claims_expire_in_a_live_session() {
 async fn repeated_claim_of_an_expired_lease_leaves_no_node() {
     let Some(server) = or_skip(server_config().start()) else { return };
     let clock = Clock::frozen();
-    let store = ZooKeeperStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone()).unwrap();
+    let store =
+        ZooKeeperStore::open_with(&patient(&url(&server)).parse().unwrap(), clock.clone(), PROCESS_VARIABLES)
+            .unwrap();
     let held = claim("job");
     granted(&store, &held).await;
     clock.advance(held.ttl);
-    assert_eq!(store.claim(&held).await.unwrap().state, State::Spent);
+    assert_eq!(store.claim(&held, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
     let client = zookeeper::client(&server).await.unwrap();
     wait::until_async("the node is deleted although its session is alive", async || {
         nodes(&client, "job").await.is_empty()
@@ -248,7 +251,7 @@ async fn reconnects_are_rate_limited() {
     soon("the disconnect is reported", store.suspected_loss()).await;
     let until = Clock::system().now().after(Duration::from_secs(1));
     while Clock::system().now() < until {
-        drop(store.claim(&claim("job")).await);
+        drop(store.claim(&claim("job"), ClaimKind::Ordinary).await);
     }
     let tries = proxy.counts().connections - before;
     println!("{tries} connections");
@@ -321,7 +324,8 @@ async fn isolated_member_does_not_grant() {
     let Some(cluster) = IsolatableFollower::start() else { return };
     let leader = cluster.ensemble.leader().unwrap();
     let clock = Clock::frozen();
-    let store = ZooKeeperStore::open_with(&cluster.url().parse().unwrap(), clock.clone()).unwrap();
+    let store =
+        ZooKeeperStore::open_with(&cluster.url().parse().unwrap(), clock.clone(), PROCESS_VARIABLES).unwrap();
     let other = open(&url(&cluster.ensemble.servers[leader]));
     let held = claim("job");
     let waiter = claim("job");
@@ -333,7 +337,8 @@ async fn isolated_member_does_not_grant() {
     // Too little of the waiter session's proven life is left for a grant without a write.
     clock.advance(WAITER_TTL * 3 / 4);
     cluster.isolate();
-    let error = store.claim(&waiter).await.expect_err("an isolated member must not grant");
+    let error =
+        store.claim(&waiter, ClaimKind::Ordinary).await.expect_err("an isolated member must not grant");
     assert!(error.outcome_unknown(), "{error}");
     cluster.signal_others(Signal::CONT);
 }
@@ -347,7 +352,8 @@ async fn failed_try_creates_no_node() {
     client.mkdir("/leasehold/job", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
     for round in 0..5 {
         let tries: Vec<_> = (0..8).map(|_| Claim { turn: QueuePolicy::Now, ..claim("job") }).collect();
-        let statuses = try_join_all(tries.iter().map(|one| store.claim(one))).await.unwrap();
+        let statuses =
+            try_join_all(tries.iter().map(|one| store.claim(one, ClaimKind::Ordinary))).await.unwrap();
         assert_eq!(statuses.iter().filter(|status| matches!(status.state, State::Granted(_))).count(), 1);
         let changes = client.check_stat("/leasehold/job").await.unwrap().unwrap().cversion;
         assert_eq!(changes, 2 * round + 1, "a failed try must not create a node");

@@ -2,7 +2,7 @@
 
 use leasehold_conformance::direct::claim;
 use leasehold_core::StoreErrorKind::Protocol;
-use leasehold_core::{Ledger as _, LockName, MarkerKind, RecordId, Store as _};
+use leasehold_core::{ClaimKind, Ledger as _, LockName, MarkerKind, RecordId, Store as _};
 use leasehold_testbed::servers::zookeeper::{self, ZooKeeper, query, url};
 use leasehold_testbed::servers::{Server, or_skip};
 use leasehold_testbed::wait;
@@ -92,7 +92,7 @@ async fn oversized_nodes_are_not_read() {
     }
     for (lock, limit) in [("crowded", "the limit is 16000"), ("shut", "the limit is 256 KiB")] {
         assert_error(&store.inspect(&name(lock)).await.unwrap_err(), Protocol, limit);
-        assert_error(&store.claim(&claim(lock)).await.unwrap_err(), Protocol, limit);
+        assert_error(&store.claim(&claim(lock), ClaimKind::Ordinary).await.unwrap_err(), Protocol, limit);
     }
     assert_eq!(store.inspect(&name("held")).await.unwrap().holders.len(), 1);
     assert_error(&store.mark(&marker("job")).await.unwrap_err(), Protocol, "256 KiB");

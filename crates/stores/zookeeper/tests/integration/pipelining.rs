@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, soon, waits};
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{
-    Claim, Clock, Ledger as _, Marker, MarkerKind, MarkerOutcome, Note, QueuePolicy, RecordId, ReleaseMode,
-    State, Store as _,
+    Claim, ClaimKind, Clock, Ledger as _, Marker, MarkerKind, MarkerOutcome, Note, QueuePolicy, RecordId,
+    ReleaseMode, State, Store as _,
 };
 use leasehold_testbed::faults::proxy::Proxy;
 use leasehold_testbed::servers::zookeeper::{self, query, url, url_at};
@@ -25,7 +26,7 @@ fn start() -> Option<Server> {
 fn behind_proxy(server: &Server) -> (Proxy, ZooKeeperStore) {
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let url = format!("{}?timeout=30s", url_at(server, proxy.address()));
-    (proxy, ZooKeeperStore::open_with(&url.parse().unwrap(), Clock::frozen()).unwrap())
+    (proxy, ZooKeeperStore::open_with(&url.parse().unwrap(), Clock::frozen(), PROCESS_VARIABLES).unwrap())
 }
 
 /// Asserts that a call takes at most `max` round trips.
@@ -76,8 +77,8 @@ async fn new_name_takes_one_round_trip_and_one_write_each_way() {
         other.release(&cooling.name, cooling.id, cooldown).await.unwrap();
         client.delete(&format!("/leasehold/{}", cooling.name), None).await.unwrap();
         end(&other, &late).await;
-        assert_eq!(store.claim(&late).await.unwrap().state, State::Spent);
-        let state = store.claim(&claim(cooling.name.as_str())).await.unwrap().state;
+        assert_eq!(store.claim(&late, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
+        let state = store.claim(&claim(cooling.name.as_str()), ClaimKind::Ordinary).await.unwrap().state;
         assert!(matches!(state, State::Closed(_)), "{state:?}");
         waits(&store, &claim(busy.name.as_str())).await;
         soon("a lock takes a write, one read and a write", async {

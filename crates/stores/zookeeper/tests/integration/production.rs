@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold_conformance::direct::{claim, end, granted, renewed, soon};
 use leasehold_core::StoreErrorKind::Protocol;
-use leasehold_core::{Claim, Renewal, State, Store as _};
+use leasehold_core::{Claim, ClaimKind, Renewal, State, Store as _};
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::zookeeper::{ZooKeeper, query, url, url_at};
 use leasehold_testbed::servers::{Port, Server, or_skip};
@@ -40,7 +40,9 @@ async fn many_ttls_need_few_sessions_and_idle_ones_close() {
     let Some(server) = or_skip(ZooKeeper::default().start()) else { return };
     let store = open(&url(&server), "");
     let claims: Vec<_> = (0..70).map(|step| with_ttl(20_000 + step * 100)).collect();
-    for (claim, status) in claims.iter().zip(join_all(claims.iter().map(|claim| store.claim(claim))).await) {
+    for (claim, status) in
+        claims.iter().zip(join_all(claims.iter().map(|claim| store.claim(claim, ClaimKind::Ordinary))).await)
+    {
         let State::Granted(grant) = status.unwrap().state else { panic!("{} is free", claim.name) };
         assert!(grant.ttl <= claim.ttl, "{grant:?}");
     }
@@ -70,7 +72,10 @@ async fn full_server_is_told_from_a_proxy_without_a_server() {
     let error = open(&url(&server), "").inspect(&name("a")).await.unwrap_err();
     assert!(error.is_server_full() && error.help().unwrap().contains("maxClientCnxns"), "{error}");
     // An unused session makes room for the one that a claim needs.
-    soon("the lock is granted", async { while stores[0].claim(&claim("a")).await.is_err() {} }).await;
+    soon("the lock is granted", async {
+        while stores[0].claim(&claim("a"), ClaimKind::Ordinary).await.is_err() {}
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -111,7 +116,8 @@ async fn rebuilt_ensemble_is_named() {
     let error = renewed(&store, &held, token).await.unwrap_err();
     assert!(error.to_string().contains("rebuilt"), "{error}");
     assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Lost));
-    let error = store.claim(&Claim { seen: Some(token), ..claim("other") }).await.unwrap_err();
+    let error =
+        store.claim(&Claim { seen: Some(token), ..claim("other") }, ClaimKind::Ordinary).await.unwrap_err();
     assert_error(&error, Protocol, "restart this program");
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, renewed};
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{
     Clock, Error, Ledger as _, LockName, Marker, MarkerKind, Record, RecordId, RecordKind, Release, Renewal,
     Result, StoreErrorKind,
@@ -22,7 +23,12 @@ pub(crate) fn open(url: &str, options: &str) -> ZooKeeperStore {
 
 /// Opens a store whose clock stands still, so that no stall expires a queue entry or adds a background write.
 pub(crate) fn open_frozen(url: &str) -> ZooKeeperStore {
-    ZooKeeperStore::open_with(&format!("{url}?timeout=30s").parse().unwrap(), Clock::frozen()).unwrap()
+    ZooKeeperStore::open_with(
+        &format!("{url}?timeout=30s").parse().unwrap(),
+        Clock::frozen(),
+        PROCESS_VARIABLES,
+    )
+    .unwrap()
 }
 
 /// Opens a store for a test in which requests must time out.

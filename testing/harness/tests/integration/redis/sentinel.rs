@@ -210,7 +210,7 @@ async fn resumed_old_master_is_never_used_again() {
     // No request is sent during the pause, so no timeout reveals the failure.
     deployment.servers[0].signal(Signal::STOP).unwrap();
     let new = deployment.master_after(0).unwrap();
-    let loss = tokio::time::timeout(NOTIFY_DEADLINE, idle.doubt())
+    let loss = tokio::time::timeout(NOTIFY_DEADLINE, idle.suspected_loss())
         .await
         .expect("the failover must be reported to an idle client");
     assert_eq!(loss, SuspectedLoss::Replaced);
@@ -250,7 +250,7 @@ async fn failover_ends_requests_to_the_old_master() {
     let error = answer.unwrap_err();
     assert!(error.is_retryable() && error.outcome_unknown(), "{error}");
     assert!(error.to_string().contains(&deployment.servers[0].address().to_string()), "{error}");
-    assert_eq!(store.doubt().await, SuspectedLoss::Replaced);
+    assert_eq!(store.suspected_loss().await, SuspectedLoss::Replaced);
 }
 
 #[tokio::test]

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use leasehold_core::{
-    BatchResult, Capabilities, Claim, ClaimId, ClaimStatus, Combined, Cursor, Ledger, LivenessHandle,
-    LockName, Marker, MarkerOutcome, MarkerTransactions, Op, Owner, QueuePolicy, Release, ReleaseMode,
-    Removal, Renew, Renewal, Result, Snapshot, State, Store, UnlessMarked,
+    BatchResult, Capabilities, Claim, ClaimId, ClaimKind, ClaimStatus, Combined, Cursor, Ledger,
+    LivenessHandle, LockName, Marker, MarkerOutcome, MarkerTransactions, Op, Owner, QueuePolicy, Release,
+    ReleaseMode, Removal, Renew, Renewal, Result, Snapshot, State, Store, UnlessMarked,
 };
 
 use super::Link;
@@ -45,7 +45,8 @@ impl Combined for Link {
                 self.count(Event::CombinedClaimFoundMarker);
                 return Ok(UnlessMarked::Marked(Box::new(found)));
             }
-            let status = store.claim(&Claim { turn: QueuePolicy::Now, ..claim.clone() }).await?;
+            let status =
+                store.claim(&Claim { turn: QueuePolicy::Now, ..claim.clone() }, ClaimKind::Ordinary).await?;
             if !matches!(status.state, State::Granted(_)) {
                 return Ok(UnlessMarked::Declined);
             }
@@ -110,12 +111,8 @@ impl Store for WithCombined {
         self.0.capabilities()
     }
 
-    async fn claim(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.0.claim(claim).await
-    }
-
-    async fn claim_when_woken(&self, claim: &Claim) -> Result<ClaimStatus> {
-        self.0.claim_when_woken(claim).await
+    async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
+        self.0.claim(claim, kind).await
     }
 
     async fn persist(&self, claim: &Claim) -> Result<()> {

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
-use leasehold_core::store_support::{ClaimKind, claim_status};
-use leasehold_core::{Claim, ClaimStatus, LockDelay, LockMode, OnResult, QueuePolicy, State};
+use leasehold_core::store_support::claim_status;
+use leasehold_core::{Claim, ClaimKind, ClaimStatus, LockDelay, LockMode, OnResult, QueuePolicy, State};
 
 use crate::conn::client::{EtcdLease, TxnResult};
 use crate::conn::proto::{Compare, RequestOp, TxnRequest};

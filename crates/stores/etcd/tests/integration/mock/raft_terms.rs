@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{
-    Claim, ClaimId, Clock, LockDelay, LockMode, LockName, Note, QueuePolicy, ReleaseMode, Renew, Renewal,
-    Result, State, Store, Token,
+    Claim, ClaimId, ClaimKind, Clock, LockDelay, LockMode, LockName, Note, QueuePolicy, ReleaseMode, Renew,
+    Renewal, Result, State, Store, Token,
 };
 use leasehold_etcd::EtcdStore;
 
@@ -40,13 +41,14 @@ fn claim() -> Claim {
 async fn start() -> (MockServer, EtcdStore, Clock) {
     let server = MockServer::start().await;
     let clock = Clock::frozen();
-    let store = EtcdStore::open_with(&server.url().parse().unwrap(), clock.clone()).unwrap();
+    let store =
+        EtcdStore::open_with(&server.url().parse().unwrap(), clock.clone(), PROCESS_VARIABLES).unwrap();
     (server, store, clock)
 }
 
 /// Expects a grant and returns its token and TTL.
 async fn granted(store: &EtcdStore, claim: &Claim) -> (Token, Duration) {
-    match store.claim(claim).await.unwrap().state {
+    match store.claim(claim, ClaimKind::Ordinary).await.unwrap().state {
         State::Granted(grant) => (grant.token, grant.ttl),
         other => panic!("{other:?}"),
     }
@@ -144,11 +146,11 @@ async fn position_refreshed_in_another_term_is_not_granted() {
     let held = claim();
     let waiter = claim();
     granted(&store, &held).await;
-    assert!(matches!(store.claim(&waiter).await.unwrap().state, State::Waiting { .. }));
+    assert!(matches!(store.claim(&waiter, ClaimKind::Ordinary).await.unwrap().state, State::Waiting { .. }));
     store.release(&held.name, held.id, ReleaseMode::Open).await.unwrap();
     server.handled();
     server.elect_after_keep_alives(ALWAYS);
-    let error = store.claim(&waiter).await.unwrap_err();
+    let error = store.claim(&waiter, ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.outcome_unknown() && error.is_retryable(), "{error}");
     let handled = server.handled();
     assert!(handled.len() == 8 && term_changes_after_each_keep_alive(&handled), "{handled:?}");

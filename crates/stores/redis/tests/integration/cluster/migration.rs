@@ -1,6 +1,6 @@
 //! Slot migration while a lock in the slot is held.
 
-use leasehold_core::{LockDelay, LockMode};
+use leasehold_core::{ClaimKind, LockDelay, LockMode};
 
 use crate::cluster::*;
 use crate::support::host::Host;
@@ -25,7 +25,10 @@ async fn locks_work_on_every_node() {
     for (claim, _) in &held {
         assert_eq!(store.inspect(&claim.name).await.unwrap().holders.len(), 1, "{}", claim.name);
         let other = Claim { turn: QueuePolicy::Now, ..crate::cluster::claim(claim.name.as_str()) };
-        assert!(matches!(store.claim(&other).await.unwrap().state, State::Waiting { .. }));
+        assert!(matches!(
+            store.claim(&other, ClaimKind::Ordinary).await.unwrap().state,
+            State::Waiting { .. }
+        ));
         assert_eq!(release(&store, claim).await, Release::Released);
     }
     assert_eq!(store.list("", None).await.unwrap(), []);
@@ -63,7 +66,7 @@ async fn plain_lease_is_renewed_during_a_migration() {
         assert_renewed(&store, &claim, token).await;
     }
     // Acquire and release need all of the lock's keys on one node.
-    let error = store.claim(&crate::cluster::claim("half")).await.unwrap_err();
+    let error = store.claim(&crate::cluster::claim("half"), ClaimKind::Ordinary).await.unwrap_err();
     assert!(!error.outcome_unknown() && error.is_retryable(), "{error:?}");
     let text = format!("{error} {}", error.help().unwrap());
     assert!(text.contains(&format!("slot {slot}")) && text.contains("--cluster fix"), "{text}");
@@ -110,7 +113,10 @@ async fn leases_in_the_queue_are_renewed_during_a_migration() {
 
         let writer = || Claim { turn: QueuePolicy::Now, ..claim(text) };
         advance(29);
-        assert!(matches!(store.claim(&writer()).await.unwrap().state, State::Waiting { .. }), "{text}");
+        assert!(
+            matches!(store.claim(&writer(), ClaimKind::Ordinary).await.unwrap().state, State::Waiting { .. }),
+            "{text}"
+        );
         assert_eq!(store.inspect(&held.name).await.unwrap().holders[0].id, held.id);
         assert_eq!(command(cluster, to, &["EXISTS", &format!("lock:{text}")]), ":1\r\n");
         advance(1 + held.aftermath.delay.as_secs());

@@ -1,5 +1,6 @@
 //! Nodes that hang, crash or are replaced.
 
+use leasehold_core::ClaimKind;
 use leasehold_testbed::servers::certificates::{Certificates, HOST};
 use leasehold_testbed::servers::redis::{LOGIN, Redis, tls_url};
 
@@ -91,7 +92,7 @@ async fn cluster_down_is_reported_and_recovers() {
     // The remaining nodes need time to agree that it has failed.
     let probe = crate::cluster::claim(&first);
     let error = loop {
-        match store.claim(&Claim { turn: QueuePolicy::Now, ..probe.clone() }).await {
+        match store.claim(&Claim { turn: QueuePolicy::Now, ..probe.clone() }, ClaimKind::Ordinary).await {
             Ok(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             Err(error) => break error,
         }
@@ -99,11 +100,11 @@ async fn cluster_down_is_reported_and_recovers() {
     let output = format!("{error} {}", error.help().unwrap());
     assert!(output.contains("cluster is down") && output.contains("--cluster check"), "{output}");
     assert!(!error.outcome_unknown() && error.is_retryable(), "{error:?}");
-    let error = store.claim(&crate::cluster::claim(&second)).await.unwrap_err();
+    let error = store.claim(&crate::cluster::claim(&second), ClaimKind::Ordinary).await.unwrap_err();
     assert!(!error.outcome_unknown() && error.is_retryable(), "{error:?}");
     cluster.servers[node].restart().unwrap();
     wait::until_async("the cluster is up again", async || {
-        store.claim(&crate::cluster::claim(&second)).await.is_ok()
+        store.claim(&crate::cluster::claim(&second), ClaimKind::Ordinary).await.is_ok()
     })
     .await;
 }
@@ -159,12 +160,12 @@ async fn manual_failover_keeps_leases_and_wakes_waiters() {
     let holder = claim(&text);
     let waiter = Claim { turn: QueuePolicy::Fifo, ..claim(&text) };
     let token = granted(&one, &holder).await;
-    let status = two.claim(&waiter).await.unwrap();
+    let status = two.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
     let replica = cluster.replicas_of(0).unwrap()[0];
     cluster.fail_over(replica, None).unwrap();
     notified(&two, &waiter, &status.cursor).await;
     assert_renewed(&one, &holder, token).await;
-    let status = two.claim(&waiter).await.unwrap();
+    let status = two.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
     release(&one, &holder).await;
     notified(&two, &waiter, &status.cursor).await;
     assert!(granted(&two, &waiter).await > token);
@@ -187,7 +188,7 @@ async fn one_seed_discovers_all_nodes() {
     let alone =
         RedisStore::open(&format!("redis+cluster://{LOGIN}{dead_address}?timeout=100ms").parse().unwrap())
             .unwrap();
-    let error = alone.claim(&claim("x")).await.unwrap_err();
+    let error = alone.claim(&claim("x"), ClaimKind::Ordinary).await.unwrap_err();
     assert!(!error.outcome_unknown() && error.to_string().contains(&dead_address), "{error}");
 }
 
@@ -197,11 +198,15 @@ async fn wrong_scheme_suggests_the_right_one() {
     let [_, text, _] = name_per_node(&cluster);
     let one = RedisStore::open(&format!("redis://{LOGIN}{}", cluster.servers[0].address()).parse().unwrap())
         .unwrap();
-    let error = one.claim(&claim(&text)).await.unwrap_err();
+    let error = one.claim(&claim(&text), ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.help().unwrap().contains("redis+cluster:"), "{error:?}");
     let server = crate::support::server::Server::start(&[]).unwrap();
     let url = format!("redis+cluster://{LOGIN}{}", server.running().address());
-    let error = RedisStore::open(&url.parse().unwrap()).unwrap().claim(&claim("x")).await.unwrap_err();
+    let error = RedisStore::open(&url.parse().unwrap())
+        .unwrap()
+        .claim(&claim("x"), ClaimKind::Ordinary)
+        .await
+        .unwrap_err();
     assert!(error.help().unwrap().contains("use redis:"), "{error:?}");
 }
 
@@ -255,8 +260,9 @@ async fn waiter_is_notified_over_tls(lines: &[&str], more: &str) {
     let two = non_polling_store(&url);
     let holder = claim("tls");
     let waiter = claim("tls");
-    wait::until_async("the cluster is up", async || one.claim(&holder).await.is_ok()).await;
-    let status = two.claim(&waiter).await.unwrap();
+    wait::until_async("the cluster is up", async || one.claim(&holder, ClaimKind::Ordinary).await.is_ok())
+        .await;
+    let status = two.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
     release(&one, &holder).await;
     notified(&two, &waiter, &status.cursor).await;
     granted(&two, &waiter).await;

@@ -1,6 +1,6 @@
 //! The ACL permissions that a cluster user needs, and the errors when some are missing.
 
-use leasehold_core::{Check, Health};
+use leasehold_core::{Check, ClaimKind, Health};
 use leasehold_testbed::servers::redis::LOGIN;
 
 use crate::cluster::*;
@@ -30,7 +30,7 @@ async fn minimum_permissions_suffice() {
     let holder = claim("least");
     let waiter = Claim { turn: QueuePolicy::Fifo, ..claim("least") };
     let token = granted(&one, &holder).await;
-    let status = two.claim(&waiter).await.unwrap();
+    let status = two.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
     let (slot, from, to) = locate(&cluster, "least");
     let migration = cluster.begin_migration(slot, to).unwrap();
     migration.move_key("lock:least").unwrap();
@@ -38,7 +38,7 @@ async fn minimum_permissions_suffice() {
     migration.move_all().unwrap();
     migration.finish().unwrap();
     notified(&two, &waiter, &status.cursor).await;
-    two.claim(&waiter).await.unwrap();
+    two.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
     release(&one, &holder).await;
     granted(&two, &waiter).await;
     assert_eq!(one.list("", None).await.unwrap().len(), 1);
@@ -74,7 +74,7 @@ async fn doctor_reports_missing_permissions() {
 #[tokio::test]
 async fn denied_slot_map_is_a_clear_error() {
     let cluster = cluster!(with_permissions(""));
-    let error = restricted_store(&cluster).claim(&claim("none")).await.unwrap_err();
+    let error = restricted_store(&cluster).claim(&claim("none"), ClaimKind::Ordinary).await.unwrap_err();
     assert!(!error.outcome_unknown() && !error.is_retryable(), "{error:?}");
     assert!(error.help().unwrap().contains("leasehold explain LH0201"), "{error:?}");
 }

@@ -1,6 +1,7 @@
 //! Waiters in a cluster are notified by the node that owns the lock's slot, even when the slot moves.
 
 use crate::cluster::*;
+use leasehold_core::ClaimKind;
 
 /// Returns the node's call count for each command, including calls from scripts.
 fn counts(cluster: &Cluster, node: usize, commands: &[&str]) -> Vec<u64> {
@@ -13,7 +14,7 @@ fn counts(cluster: &Cluster, node: usize, commands: &[&str]) -> Vec<u64> {
 }
 
 async fn waiting(store: &RedisStore, claim: &Claim) -> Cursor {
-    let status = store.claim(claim).await.unwrap();
+    let status = store.claim(claim, ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(status.state, State::Waiting { .. }), "{}: {:?}", claim.name, status.state);
     status.cursor
 }

@@ -1,7 +1,7 @@
 //! Batched claims and releases: each gets the same response as it would on its own.
 
 use leasehold_conformance::direct::soon;
-use leasehold_core::{Code, Note, ReleaseMode, ServerTime, State, Store};
+use leasehold_core::{ClaimKind, Code, Note, ReleaseMode, ServerTime, State, Store};
 use rustix::process::Signal;
 
 use crate::faults::*;
@@ -60,7 +60,7 @@ async fn each_claim_keeps_its_parameters() {
         assert_eq!(granted(&store, one).await, grant.token, "a repeated claim returns the same grant");
         assert_renewed(&store, one, grant.token).await;
         let _: () = command(&server, &["DEL", &format!("lock:{}", one.name)]);
-        assert_eq!(store.claim(one).await.unwrap().state, State::Spent);
+        assert_eq!(store.claim(one, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
         assert!(granted(&store, &claim(one.name.as_str())).await > grant.token);
         tokens.push(grant.token);
     }

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Clock, Code, Ledger, MarkerOutcome, Release, State, Store};
+use leasehold_core::store_support::PROCESS_VARIABLES;
+use leasehold_core::{ClaimKind, Clock, Code, Ledger, MarkerOutcome, Release, State, Store};
 use leasehold_redis::RedisStore;
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::redis::LOGIN;
@@ -48,11 +49,11 @@ async fn killed_subscription_wakes_waiters_and_is_restored() {
     let holder = claim("pushed");
     let waiter = claim("pushed");
     granted(&one, &holder).await;
-    let status = two.claim(&waiter).await.unwrap();
+    let status = two.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
     let _: i64 = command(&server, &["CLIENT", "KILL", "TYPE", "pubsub"]);
     let ended = two.changed(&waiter.name, &status.cursor);
     tokio::time::timeout(Duration::from_secs(5), ended).await.unwrap().unwrap();
-    let status = two.claim(&waiter).await.unwrap();
+    let status = two.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(status.state, State::Waiting { .. }));
     let woken = two.changed(&waiter.name, &status.cursor);
     let release = async { assert_eq!(end(&one, &holder).await, Release::Released) };
@@ -84,7 +85,7 @@ async fn unreachable_server_fails_without_effect() {
     let url = server.url();
     drop(server);
     let store = RedisStore::open(&url.parse().unwrap()).unwrap();
-    let error = store.claim(&claim("nobody")).await.unwrap_err();
+    let error = store.claim(&claim("nobody"), ClaimKind::Ordinary).await.unwrap_err();
     assert_eq!((error.code(), error.outcome_unknown()), (Code::UNREACHABLE, false), "{error}");
     assert!(error.to_string().contains("redis+unix:") && error.help().is_some(), "{error}");
 }
@@ -95,7 +96,7 @@ async fn idle_connection_is_checked_before_use() {
     let proxy = Proxy::start(server.running().address(), 1).unwrap();
     let url = format!("redis://{LOGIN}{}?timeout=2s", proxy.address());
     let clock = Clock::frozen();
-    let store = RedisStore::open_with(&url.parse().unwrap(), clock.clone()).unwrap();
+    let store = RedisStore::open_with(&url.parse().unwrap(), clock.clone(), PROCESS_VARIABLES).unwrap();
     store.mark(&marker("first")).await.unwrap();
     clock.advance(Duration::from_secs(70));
     store.mark(&marker("second")).await.unwrap();

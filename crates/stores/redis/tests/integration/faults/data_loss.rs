@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Clock, Store, SuspectedLoss};
+use leasehold_core::{ClaimKind, Clock, Store, SuspectedLoss};
 
 use crate::faults::*;
 
@@ -101,7 +101,7 @@ async fn restart_delay_blocks_grants() {
     let second = claim("x");
     // The delay also applies to a client that did not see the server start.
     let is_answered = async |claim: &Claim| {
-        let Err(error) = delayed.claim(claim).await else { return true };
+        let Err(error) = delayed.claim(claim, ClaimKind::Ordinary).await else { return true };
         assert!(error.is_retryable() && !error.outcome_unknown(), "{error}");
         assert!(error.to_string().contains("restart_delay=1s") && error.help().is_some(), "{error}");
         false

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::symlink;
 
-use leasehold_core::{State, Store};
+use leasehold_core::{ClaimKind, State, Store};
 use leasehold_testbed::servers::certificates::Certificates;
 use leasehold_testbed::servers::redis::{LOGIN, Redis, tls_url};
 use rustix::process::Signal;
@@ -99,7 +99,7 @@ async fn socket_closed_by_the_server_allows_a_retry_and_is_reopened() {
         assert!(result.unwrap_err().is_retryable());
     }
     store.persist(&job).await.unwrap();
-    assert_eq!(store.claim(&job).await.unwrap().state, State::Spent);
+    assert_eq!(store.claim(&job, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
     open_socket(&store).await;
 }
 

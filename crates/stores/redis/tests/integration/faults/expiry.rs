@@ -1,6 +1,7 @@
 //! Every key of a lock expires, so a crashed client leaves nothing behind for good.
 
-use leasehold_core::{Clock, LockDelay, Note, ReleaseMode, Renew, Store};
+use leasehold_core::store_support::PROCESS_VARIABLES;
+use leasehold_core::{ClaimKind, Clock, LockDelay, Note, ReleaseMode, Renew, Store};
 
 use crate::faults::*;
 
@@ -21,7 +22,7 @@ fn start() -> Option<(Server, RedisStore, Clock)> {
     let clock = Clock::frozen();
     server.set_time(clock.wall_micros());
     let url = format!("{}?timeout=20s", server.url());
-    let store = RedisStore::open_with(&url.parse().unwrap(), clock.clone()).unwrap();
+    let store = RedisStore::open_with(&url.parse().unwrap(), clock.clone(), PROCESS_VARIABLES).unwrap();
     Some((server, store, clock))
 }
 
@@ -101,7 +102,7 @@ async fn every_key_has_an_expiry() {
                     }
                     _ => {}
                 }
-                store.claim(claim).await.map(drop)
+                store.claim(claim, ClaimKind::Ordinary).await.map(drop)
             }
             5 => renew(&store, claim, Token::new(1).unwrap()).await.map(drop),
             6 | 7 => store.release(&claim.name, claim.id, ReleaseMode::Open).await.map(drop),

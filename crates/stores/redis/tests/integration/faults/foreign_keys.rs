@@ -1,6 +1,6 @@
 //! Third-party lock keys: exclusion works both ways, and neither side changes the other's keys.
 
-use leasehold_core::{Code, Release, ReleaseMode, State, Store, Token};
+use leasehold_core::{ClaimKind, Code, Release, ReleaseMode, State, Store, Token};
 
 use crate::faults::*;
 
@@ -49,7 +49,7 @@ async fn key_without_a_ttl_is_reported_and_unchanged() {
     let store = store(&server, "");
     let _: String = command(&server, &["SET", "lock:leak", "x"]);
     for ours in [non_blocking(claim("leak")), claim("leak"), non_blocking(shared("leak"))] {
-        let state = store.claim(&ours).await.unwrap().state;
+        let state = store.claim(&ours, ClaimKind::Ordinary).await.unwrap().state;
         assert!(matches!(state, State::Waiting { .. }), "a foreign key must block us: {state:?}");
     }
     let holders = store.inspect(&name("leak")).await.unwrap().holders;
@@ -64,7 +64,7 @@ async fn key_of_another_type_is_an_error() {
     let store = store(&server, "");
     let _: i64 = command(&server, &["HSET", "lock:redisson", "uuid:1", "1"]);
     for claim in [claim("redisson"), non_blocking(claim("redisson")), shared("redisson")] {
-        let error = store.claim(&claim).await.unwrap_err();
+        let error = store.claim(&claim, ClaimKind::Ordinary).await.unwrap_err();
         assert_eq!(error.code(), Code::FOREIGN);
         assert!(error.to_string().contains("Redisson") && error.help().is_some(), "{error}");
         assert_eq!(end(&store, &claim).await, Release::NotHeld);
@@ -89,7 +89,7 @@ async fn expiring_key_of_any_type_is_a_held_lock() {
         waits(&store, &non_blocking(claim(lock))).await;
         waits(&store, &non_blocking(shared(lock))).await;
         let waiter = claim(lock);
-        let status = store.claim(&waiter).await.unwrap();
+        let status = store.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
         assert!(matches!(status.state, State::Waiting { .. }), "{status:?}");
         let holders = store.inspect(&waiter.name).await.unwrap().holders;
         assert_eq!((holders[0].owner.program.as_str(), holders[0].never_ends()), ("foreign", false));

@@ -1,7 +1,8 @@
 //! A waiter that has seen a holder waits out that holder's TTL if the server loses its data, and in no other case.
 
 use futures_util::FutureExt as _;
-use leasehold_core::{Clock, Note, ReleaseMode, State, Store};
+use leasehold_core::store_support::PROCESS_VARIABLES;
+use leasehold_core::{ClaimKind, Clock, Note, ReleaseMode, State, Store};
 
 use crate::faults::*;
 
@@ -23,7 +24,7 @@ impl Scene {
         let clock = Clock::frozen();
         server.set_time(clock.wall_micros());
         let url = patient(&format!("{}{layout}", server.url())).parse().unwrap();
-        let store = RedisStore::open_with(&url, clock.clone()).unwrap();
+        let store = RedisStore::open_with(&url, clock.clone(), PROCESS_VARIABLES).unwrap();
         Some(Self { server, clock, layout, store })
     }
 
@@ -56,7 +57,7 @@ impl Scene {
     }
 
     async fn assert_waits_out_the_ttl(&self, waiter: &Claim) {
-        let status = self.store.claim_when_woken(waiter).await.unwrap();
+        let status = self.store.claim(waiter, ClaimKind::Woken).await.unwrap();
         assert_eq!(
             status.state,
             State::Waiting { ahead: None, retry_after: Some(HOLDER_TTL) },
@@ -129,7 +130,7 @@ async fn waiter_outlasts_a_cooldown_that_the_server_has_lost() {
         let cooldown = ReleaseMode::Closed { lasting: HOLDER_TTL, note: Note::NONE };
         scene.store.release(&holder.name, holder.id, cooldown).await.unwrap();
         let waiter = claim("cooling");
-        let status = scene.store.claim(&waiter).await.unwrap();
+        let status = scene.store.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
         assert!(matches!(status.state, State::Closed(_)), "{status:?}");
         scene.run(&["FLUSHDB"]);
         scene.assert_waits_out_the_ttl(&waiter).await;

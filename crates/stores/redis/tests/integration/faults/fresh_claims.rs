@@ -4,7 +4,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use leasehold_core::{Clock, State, Store};
+use leasehold_core::{ClaimKind, Clock, State, Store};
 use leasehold_redis::{Dial, Transport};
 use leasehold_testbed::faults::proxy::{Fault, Proxy};
 use leasehold_testbed::servers::redis::LOGIN;
@@ -104,7 +104,7 @@ async fn late_request_is_refused_after_persisting() {
         let (store, request) = undelivered(&server, options, &claims).await;
         let last = claims.last().unwrap();
         store.persist(last).await.unwrap();
-        assert_eq!(store.claim(last).await.unwrap().state, State::Spent);
+        assert_eq!(store.claim(last, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
         deliver(&server, &request);
         assert!(!is_held(&server, last), "a spent claim must not be granted");
     }
@@ -126,7 +126,7 @@ async fn grant_with_a_lost_reply_is_found_or_released() {
         assert_renewed(&store, found, token).await;
         for claim in cancelled.iter().chain([found]) {
             assert_eq!(end(&store, claim).await, Release::Released);
-            assert_eq!(store.claim(claim).await.unwrap().state, State::Spent);
+            assert_eq!(store.claim(claim, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! A release frees the lock and notifies the first waiter, which then claims it.
 
-use leasehold_core::{Clock, State, Store};
+use leasehold_core::{ClaimKind, Clock, State, Store};
 
 use crate::faults::*;
 
@@ -17,7 +17,7 @@ async fn woken_waiter_has_its_full_ttl_in_the_store() {
         end(&store, &holder).await;
         assert!(!command::<bool>(&server, &["EXISTS", "lock:job"]), "a release grants nothing");
         store.changed(&waiter.name, &cursor).await.unwrap();
-        let state = store.claim_when_woken(&waiter).await.unwrap().state;
+        let state = store.claim(&waiter, ClaimKind::Woken).await.unwrap().state;
         assert!(matches!(state, State::Granted(grant) if grant.ttl == waiter.ttl), "{state:?}");
         let left: u128 = command(&server, &["PTTL", "lock:job"]);
         assert!(left > waiter.ttl.as_millis() / 2, "{left} ms");

@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use leasehold_core::{
-    BatchResult, Clock, Code, Doctor, Health, Ledger, Record, RecordKind, Renew, State, Store,
+    BatchResult, ClaimKind, Clock, Code, Doctor, Health, Ledger, Record, RecordKind, Renew, State, Store,
 };
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::redis_proxy::{RedisProxy, Rule};
@@ -151,7 +151,7 @@ async fn each_lock_stays_on_its_shard() {
         let holders = claims();
         let tokens = join_all(holders.iter().map(|claim| granted(&one, claim))).await;
         for claim in claims() {
-            let state = two.claim(&claim).await.unwrap().state;
+            let state = two.claim(&claim, ClaimKind::Ordinary).await.unwrap().state;
             assert!(matches!(state, State::Waiting { .. }), "{rule:?}: {} has two holders", claim.name);
         }
         let renewals: Vec<_> =
@@ -184,12 +184,12 @@ async fn error_names_the_restriction() {
     ] {
         let Some((_servers, proxy)) = behind(rule, shards) else { return };
         let store = open(&proxy.url());
-        let claimed = store.claim(&claim("job")).await.unwrap_err();
+        let claimed = store.claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
         assert!(claimed.code() == Code::DENIED && claimed.to_string().contains(cause), "{claimed}");
         assert!(!claimed.outcome_unknown());
     }
     let server = server!("--rename-command", "EVAL", "\"\"");
-    let error = store(&server, "?timeout=30s").claim(&claim("job")).await.unwrap_err();
+    let error = store(&server, "?timeout=30s").claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.to_string().contains("does not run Lua scripts"), "{error}");
 }
 
@@ -199,7 +199,7 @@ async fn twemproxy_is_named() {
     let Some(proxy) = or_skip(Twemproxy::start_for(server.running())) else { return };
     for database in [0, 3] {
         let store = open(&format!("redis://{}/{database}?timeout=30s", proxy.address()));
-        let error = store.claim(&claim("job")).await.unwrap_err();
+        let error = store.claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
         assert!(error.code() == Code::DENIED && error.to_string().contains("twemproxy"), "{error}");
     }
 }

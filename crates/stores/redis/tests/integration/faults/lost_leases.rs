@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Release, ReleaseMode, Store};
+use leasehold_core::{Claim, ClaimKind, Release, ReleaseMode, Store};
 use leasehold_testbed::faults::proxy::{Fault, Mode, Proxy};
 use leasehold_testbed::servers::redis::LOGIN;
 
@@ -93,7 +93,11 @@ async fn ten_thousand_cancelled_acquires_leave_nothing() {
     for at in 0..10_000 {
         let name = ["dropped", "free"][at % 2];
         let claim = if rng.bool() { claim(name) } else { shared(name) };
-        let dropped = tokio::time::timeout(Duration::from_micros(rng.u64(..300)), store.claim(&claim)).await;
+        let dropped = tokio::time::timeout(
+            Duration::from_micros(rng.u64(..300)),
+            store.claim(&claim, ClaimKind::Ordinary),
+        )
+        .await;
         drop(dropped);
         ids.push(claim);
         // Release the abandoned claims, as the engine's cleanup does.

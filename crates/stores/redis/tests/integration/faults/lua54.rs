@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{
     BatchResult, Clock, Doctor, Ledger, MarkerOutcome, Note, Record, RecordId, RecordKind, ReleaseMode,
     Store, Sweeper, UnlessMarked,
@@ -130,7 +131,7 @@ async fn use_migrating_slot(proxy: &RedisProxy, store: &RedisStore) {
 async fn use_quorum_node(proxy: &RedisProxy, token: Token) {
     let url = proxy.url().replace("?timeout=30s", ",127.0.0.2,127.0.0.3?restart_delay=0s&node_timeout=10s");
     let url = format!("redlock+{url}").parse().unwrap();
-    let node = RedisNodes::open_with(&url, &Clock::system()).unwrap().stores.remove(0);
+    let node = RedisNodes::open_with(&url, &Clock::system(), PROCESS_VARIABLES).unwrap().stores.remove(0);
     let claims = numbered("proposed", 2).into_iter().map(|claim| Claim { proposed: Some(token), ..claim });
     let claims: Vec<_> = claims.collect();
     assert_eq!(fresh_grants(&node, &claims).await, [token; 2]);

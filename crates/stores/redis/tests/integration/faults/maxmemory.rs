@@ -1,6 +1,6 @@
 //! A server at `maxmemory` renews and releases existing leases but grants no new ones.
 
-use leasehold_core::{Claim, Code, LockMode, Note, Release, Renew, Renewal, Store, Tenure};
+use leasehold_core::{Claim, ClaimKind, Code, LockMode, Note, Release, Renew, Renewal, Store, Tenure};
 
 use crate::faults::*;
 
@@ -17,7 +17,7 @@ async fn renews_and_releases_but_does_not_grant() {
     }
     let _: () = command(&server, &["CONFIG", "SET", "maxmemory", "1"]);
     for new in [non_blocking(claim("new")), claim("plain"), shared("reader")] {
-        let error = store.claim(&new).await.unwrap_err();
+        let error = store.claim(&new, ClaimKind::Ordinary).await.unwrap_err();
         assert_eq!((error.code(), error.outcome_unknown()), (Code::FULL, false), "{error}");
     }
     for (claim, token) in &tokens {

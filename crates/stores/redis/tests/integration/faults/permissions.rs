@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use leasehold_core::{
-    Code, Marker, MarkerKind, MarkerOutcome, Note, Record, RecordId, RecordKind, Release, ReleaseMode, Store,
+    ClaimKind, Code, Marker, MarkerKind, MarkerOutcome, Note, Record, RecordId, RecordKind, Release,
+    ReleaseMode, Store,
 };
 
 use crate::faults::*;
@@ -65,14 +66,14 @@ async fn minimum_permissions_suffice() {
     allow("-evalsha -eval");
     for error in [
         renew(&one, &reader, tokens[1]).await.unwrap_err(),
-        two.claim(&non_blocking(claim("x"))).await.unwrap_err(),
+        two.claim(&non_blocking(claim("x")), ClaimKind::Ordinary).await.unwrap_err(),
     ] {
         assert_eq!((error.code(), error.is_retryable()), (Code::DENIED, false), "{error}");
         assert!(error.help().unwrap().contains("ACL"), "{error}");
     }
     allow("resetpass >other");
     let refused = store(&server, "");
-    let error = refused.claim(&non_blocking(claim("x"))).await.unwrap_err();
+    let error = refused.claim(&non_blocking(claim("x")), ClaimKind::Ordinary).await.unwrap_err();
     assert_eq!(error.code(), Code::DENIED, "{error}");
     assert!(error.help().unwrap().contains("password"), "{error}");
 }
@@ -101,8 +102,11 @@ async fn wrong_login_or_database_is_denied() {
         [("", 0, "password"), ("", 3, "password"), (":wrong@", 0, "password"), (":pw@", 99, "no database")]
     {
         let url = format!("redis://{login}{}/{database}", server.running().address());
-        let error =
-            RedisStore::open(&patient(&url).parse().unwrap()).unwrap().claim(&claim("x")).await.unwrap_err();
+        let error = RedisStore::open(&patient(&url).parse().unwrap())
+            .unwrap()
+            .claim(&claim("x"), ClaimKind::Ordinary)
+            .await
+            .unwrap_err();
         assert_eq!(error.code(), Code::DENIED, "{error}");
         assert!(error.to_string().contains(cause), "{error}");
         assert!(!error.help().unwrap().contains("host and port"), "{error:?}");

@@ -1,5 +1,6 @@
 //! Batches on a Redlock node, which must have exactly the effects of single claims and releases.
 
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{Clock, ServerTime, State};
 use leasehold_redis::RedisNodes;
 use leasehold_testbed::servers::redis::LOGIN;
@@ -15,7 +16,7 @@ fn node(server: &Server) -> RedisStore {
     let hosts = format!("127.0.0.1:{port},127.0.0.2:{port},127.0.0.3:{port}");
     let url = format!("redlock+redis://{LOGIN}{hosts}?restart_delay=0s&node_timeout=10s");
     let url = url.replace(LOGIN, "locks:password@").parse().unwrap();
-    RedisNodes::open_with(&url, &Clock::system()).unwrap().stores.remove(0)
+    RedisNodes::open_with(&url, &Clock::system(), PROCESS_VARIABLES).unwrap().stores.remove(0)
 }
 
 fn proposals(stem: &str, count: usize, token: Token) -> Vec<Claim> {

@@ -1,7 +1,7 @@
 //! Replicas: waiting for their acknowledgement, and servers that change role.
 #![cfg_attr(xtask, tier(full))]
 
-use leasehold_core::{Code, Ledger, MarkerOutcome, Release, Store};
+use leasehold_core::{ClaimKind, Code, Ledger, MarkerOutcome, Release, Store};
 use rustix::process::Signal;
 
 use crate::faults::*;
@@ -28,7 +28,7 @@ async fn too_few_replicas_prevent_a_grant() {
     let server = server!();
     let store = store(&server, "?min_replicas=1&timeout=2s");
     let claim = non_blocking(claim("alone"));
-    let error = store.claim(&claim).await.unwrap_err();
+    let error = store.claim(&claim, ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.to_string().contains("fewer than 1 replicas"), "{error}");
     assert_eq!(command::<i64>(&server, &["EXISTS", "lock:alone"]), 0, "the grant must be released");
 }
@@ -38,7 +38,7 @@ async fn too_few_replicas_prevent_a_grant() {
 async fn min_replicas_without_wait_is_refused_with_advice() {
     let server = server!("--rename-command", "WAIT", "\"\"");
     let store = store(&server, "?min_replicas=1");
-    let error = store.claim(&non_blocking(claim("alone"))).await.unwrap_err();
+    let error = store.claim(&non_blocking(claim("alone")), ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.code() == Code::URL && !error.is_retryable() && !error.outcome_unknown(), "{error}");
     assert!(error.help().unwrap().contains("remove min_replicas"), "{error}");
     assert_eq!(command::<i64>(&server, &["EXISTS", "lock:alone"]), 0, "the grant must be released");
@@ -90,7 +90,10 @@ async fn a_batch_has_one_wait_and_is_undone_if_unconfirmed() {
     }
     assert_eq!(take_calls(master.running(), ["wait"]), [1]);
     assert_eq!(command::<Vec<String>>(&master, &["KEYS", "lock:unconfirmed:*"]), [""; 0]);
-    assert_eq!(store.claim(&claims[39]).await.unwrap().state, leasehold_core::State::Spent);
+    assert_eq!(
+        store.claim(&claims[39], ClaimKind::Ordinary).await.unwrap().state,
+        leasehold_core::State::Spent
+    );
     replica.signal(Signal::CONT);
 }
 
@@ -119,7 +122,7 @@ async fn writes_need_replica_confirmation() {
     // An unreplicated renewal could be lost with the master, so it counts as neither renewed nor lost.
     let error = renew(&store, &held, token).await.unwrap_err();
     assert!(error.to_string().contains("fewer than 1 replicas") && error.outcome_unknown(), "{error}");
-    let error = store.claim(&non_blocking(claim("new"))).await.unwrap_err();
+    let error = store.claim(&non_blocking(claim("new")), ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.to_string().contains("fewer than 1 replicas"), "{error}");
     assert!(error.help().unwrap().contains("INFO replication"), "{error}");
     assert_eq!(command::<i64>(&master, &["EXISTS", "lock:new"]), 0, "the grant must be released");
@@ -133,7 +136,7 @@ async fn writes_need_replica_confirmation() {
 #[tokio::test]
 async fn replica_is_rejected_on_connect() {
     let Some((_master, replica)) = with_replica().await else { return };
-    let error = store(&replica, "").claim(&claim("x")).await.unwrap_err();
+    let error = store(&replica, "").claim(&claim("x"), ClaimKind::Ordinary).await.unwrap_err();
     assert_eq!((error.code(), error.outcome_unknown()), (Code::UNREACHABLE, false), "{error}");
     assert!(error.to_string().contains("a replica of") && error.help().is_some(), "{error}");
 }
@@ -163,8 +166,8 @@ async fn repeated_claim_waits_for_replicas() {
     for claim in [&exclusive, &reader, &together] {
         granted(&first, claim).await;
     }
-    assert_too_few(&store(&primary, REPLICATED).claim(&exclusive).await.unwrap_err());
-    assert_too_few(&store(&primary, REPLICATED).claim(&reader).await.unwrap_err());
+    assert_too_few(&store(&primary, REPLICATED).claim(&exclusive, ClaimKind::Ordinary).await.unwrap_err());
+    assert_too_few(&store(&primary, REPLICATED).claim(&reader, ClaimKind::Ordinary).await.unwrap_err());
     assert_too_few(&store(&primary, REPLICATED).claim_all(&[together]).await.unwrap_err());
 }
 
@@ -178,7 +181,7 @@ async fn handoff_gives_no_unreplicated_grant() {
     granted(&one, &holder).await;
     waits(&two, &waiter).await;
     end(&one, &holder).await;
-    assert_too_few(&two.claim_when_woken(&waiter).await.unwrap_err());
+    assert_too_few(&two.claim(&waiter, ClaimKind::Woken).await.unwrap_err());
 }
 
 #[tokio::test]
@@ -201,7 +204,7 @@ async fn unreplicated_upgrade_keeps_the_lease() {
     let reader = Claim { share: LockMode::UPGRADEABLE, ..claim("upgraded") };
     granted(&store(&server, ""), &reader).await;
     let upgrade = Claim { share: LockMode::EXCLUSIVE, reshape: 1, succeeds: Some(reader.id), ..reader };
-    let error = store(&server, REPLICATED).claim(&upgrade).await.unwrap_err();
+    let error = store(&server, REPLICATED).claim(&upgrade, ClaimKind::Ordinary).await.unwrap_err();
     assert_too_few(&error);
     waits(&store(&server, ""), &non_blocking(claim("upgraded"))).await;
     assert!(error.outcome_unknown(), "{error}");

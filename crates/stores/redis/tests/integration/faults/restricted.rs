@@ -1,6 +1,6 @@
 //! Servers that have disabled `ROLE`, `INFO` or `HELLO`, as hosted services do.
 
-use leasehold_core::{Code, Doctor, Health, Store};
+use leasehold_core::{ClaimKind, Code, Doctor, Health, Store};
 
 use crate::faults::*;
 
@@ -49,7 +49,8 @@ async fn replica_grants_nothing() {
         let _: () = command(&master, &["CONFIG", "SET", "requirepass", "pw"]);
         let port = master.running().address().port().to_string();
         let _: () = command(&server, &["REPLICAOF", "127.0.0.1", &port]);
-        let error = store(&server, "?timeout=30s").claim(&claim("job")).await.unwrap_err();
+        let error =
+            store(&server, "?timeout=30s").claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err();
         assert!(error.to_string().contains(message), "{disabled:?}: {error}");
         assert_eq!(command::<i64>(&server, &["DBSIZE"]), 0);
     }
@@ -58,7 +59,10 @@ async fn replica_grants_nothing() {
 #[tokio::test]
 async fn restart_delay_is_never_skipped() {
     let Some(server) = without(&["INFO"]) else { return };
-    let error = store(&server, "?timeout=30s&restart_delay=1s").claim(&claim("job")).await.unwrap_err();
+    let error = store(&server, "?timeout=30s&restart_delay=1s")
+        .claim(&claim("job"), ClaimKind::Ordinary)
+        .await
+        .unwrap_err();
     assert_eq!(error.code(), Code::DENIED, "{error}");
     assert!(error.help().unwrap().contains("INFO"), "{error:?}");
 }

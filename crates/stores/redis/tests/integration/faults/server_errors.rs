@@ -1,6 +1,6 @@
 //! Server-side rejections: each has its own message, causes no damage, and ends when its cause is removed.
 
-use leasehold_core::{Code, Error, Store};
+use leasehold_core::{ClaimKind, Code, Error, Store};
 
 use crate::faults::*;
 
@@ -17,9 +17,17 @@ fn assert_error(error: &Error, reason: &str, help: &str) {
 async fn assert_all_fail(server: &Server, held: (&RedisStore, &Claim, Token), reason: &str, help: &str) {
     let (store, claim, token) = held;
     assert_error(&renew(store, claim, token).await.unwrap_err(), reason, help);
-    assert_error(&store.claim(&non_blocking(crate::faults::claim("new"))).await.unwrap_err(), reason, help);
+    assert_error(
+        &store.claim(&non_blocking(crate::faults::claim("new")), ClaimKind::Ordinary).await.unwrap_err(),
+        reason,
+        help,
+    );
     let fresh = crate::faults::store(server, "");
-    assert_error(&fresh.claim(&non_blocking(crate::faults::claim("new"))).await.unwrap_err(), reason, help);
+    assert_error(
+        &fresh.claim(&non_blocking(crate::faults::claim("new")), ClaimKind::Ordinary).await.unwrap_err(),
+        reason,
+        help,
+    );
 }
 
 #[tokio::test]
@@ -86,7 +94,8 @@ async fn server_that_cannot_save() {
     let _: String = command(&server, &["BGSAVE"]);
     wait::until_async("saving fails", async || saved("err")).await;
     assert_error(&renew(&store, &claim, token).await.unwrap_err(), "cannot save its data", "BGSAVE");
-    let error = store.claim(&non_blocking(crate::faults::claim("new"))).await.unwrap_err();
+    let error =
+        store.claim(&non_blocking(crate::faults::claim("new")), ClaimKind::Ordinary).await.unwrap_err();
     assert_error(&error, "cannot save its data", "BGSAVE");
     // Reads still work.
     assert_eq!(store.inspect(&claim.name).await.unwrap().holders.len(), 1);

@@ -1,6 +1,6 @@
 //! Oversized data, in every place that the client reads.
 
-use leasehold_core::{Code, Error, Ledger, Record, RecordId, RecordKind, Store};
+use leasehold_core::{ClaimKind, Code, Error, Ledger, Record, RecordId, RecordKind, Store};
 
 use crate::faults::*;
 
@@ -54,7 +54,7 @@ async fn queue_markers_and_records_stay_on_the_server() {
         assert_refused(&error, "16 MiB");
     }
     // The cooldown still counts, without its note.
-    store.claim(&non_blocking(claim("job"))).await.unwrap();
+    store.claim(&non_blocking(claim("job")), ClaimKind::Ordinary).await.unwrap();
     assert_little_was_sent(&server);
 }
 
@@ -68,7 +68,10 @@ async fn overwritten_counter_is_refused() {
     waits(&store, &waiter).await;
     fill(&server, "redis.call('MSET', 'leasehold:tokens', huge, 'leasehold:{records}:last', huge)");
     assert_eq!(end(&store, &holder).await, Release::Released);
-    assert_refused(&store.claim(&claim("job")).await.unwrap_err(), "does not hold a number");
+    assert_refused(
+        &store.claim(&claim("job"), ClaimKind::Ordinary).await.unwrap_err(),
+        "does not hold a number",
+    );
     assert_refused(&store.record(&record()).await.unwrap_err(), "does not hold a number");
     assert_little_was_sent(&server);
 }

@@ -1,6 +1,6 @@
 //! Application data beside the locks.
 
-use leasehold_core::{Doctor as _, Health};
+use leasehold_core::{ClaimKind, Doctor as _, Health};
 
 use super::*;
 
@@ -57,7 +57,10 @@ async fn a_name_that_collides_with_data_fails_and_changes_nothing() {
             || (deployment.on::<Vec<u8>>("DUMP", key, ""), deployment.on::<i64>("PEXPIRETIME", key, ""));
         let before = state();
         let claim = claim(key);
-        for error in [store.claim(&claim).await.unwrap_err(), store.inspect(&claim.name).await.unwrap_err()] {
+        for error in [
+            store.claim(&claim, ClaimKind::Ordinary).await.unwrap_err(),
+            store.inspect(&claim.name).await.unwrap_err(),
+        ] {
             assert!(error.to_string().contains(&format!("the key {key} holds a")), "{error}");
             assert!(!error.is_retryable() && !error.outcome_unknown() && error.help().is_some(), "{error:?}");
         }

@@ -1,6 +1,7 @@
 //! What the lock's key holds, and who is excluded by it.
 
-use leasehold_core::{BatchResult, Code, LockMode, StoreUrl};
+use leasehold_core::store_support::PROCESS_VARIABLES;
+use leasehold_core::{BatchResult, ClaimKind, Code, LockMode, StoreUrl};
 use leasehold_redis::RedisNodes;
 use leasehold_testbed::servers::redis::query;
 
@@ -56,7 +57,7 @@ async fn force_unlock_is_a_loss_and_the_next_holder_is_left_alone() {
         let token = granted(&store, &holder).await;
         let () = deployment.on("DEL", "forced", "");
         assert_eq!(renewed(&store, &holder, token).await.unwrap(), Renewal::Lost);
-        assert_eq!(store.claim(&holder).await.unwrap().state, State::Spent);
+        assert_eq!(store.claim(&holder, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
 
         deployment.lock_as_redisson("forced", 600_000);
         assert_eq!(renewed(&store, &holder, token).await.unwrap(), Renewal::Lost);
@@ -74,7 +75,9 @@ async fn a_full_server_renews_and_releases_but_grants_nothing() {
     let holder = claim("held");
     let token = granted(&store, &holder).await;
     let () = deployment.send("", "CONFIG SET maxmemory 1");
-    assert!(store.claim(&claim("new")).await.unwrap_err().to_string().contains("maxmemory"));
+    assert!(
+        store.claim(&claim("new"), ClaimKind::Ordinary).await.unwrap_err().to_string().contains("maxmemory")
+    );
     assert!(!deployment.on::<bool>("EXISTS", "new", ""));
     assert!(matches!(renewed(&store, &holder, token).await.unwrap(), Renewal::Kept { .. }));
     cool_down(&store, &holder, MINUTE).await;
@@ -108,7 +111,11 @@ async fn a_grant_that_does_not_count_leaves_no_key() {
     let Some(deployment) = Deployment::single() else { return };
     for (option, cause) in [("min_replicas=1", "replicas"), ("restart_delay=1h", "restart_delay")] {
         let url = deployment.url(&format!("redisson&{option}")).replace("timeout=10s", "timeout=5s");
-        let error = RedisStore::open(&url.parse().unwrap()).unwrap().claim(&claim("a")).await.unwrap_err();
+        let error = RedisStore::open(&url.parse().unwrap())
+            .unwrap()
+            .claim(&claim("a"), ClaimKind::Ordinary)
+            .await
+            .unwrap_err();
         assert!(format!("{error:?}").contains(cause), "{error:?}");
         assert!(!deployment.on::<bool>("EXISTS", "a", ""), "{option}");
     }
@@ -138,10 +145,13 @@ async fn unsupported_settings_are_refused() {
     assert!(error.to_string().contains("has no option \"layout\""), "{error}");
     let mut url: StoreUrl = redlock.parse().unwrap();
     url.options.insert("layout".to_owned(), "redisson".to_owned());
-    assert_eq!(RedisNodes::open_with(&url, &Clock::system()).unwrap_err().code(), Code::URL);
+    assert_eq!(
+        RedisNodes::open_with(&url, &Clock::system(), PROCESS_VARIABLES).unwrap_err().code(),
+        Code::URL
+    );
 
     let Some(deployment) = Deployment::single() else { return };
     let shared = Claim { share: LockMode::SHARED, ..claim("shared") };
-    let error = deployment.store("redisson").claim(&shared).await.unwrap_err();
+    let error = deployment.store("redisson").claim(&shared, ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.code() == Code::UNSUPPORTED && error.to_string().contains("layout=redisson"), "{error}");
 }

@@ -1,6 +1,7 @@
 //! The documented ACL, and what happens without a part of it.
 
-use leasehold_core::{Check, Doctor as _, Health};
+use leasehold_core::store_support::PROCESS_VARIABLES;
+use leasehold_core::{Check, ClaimKind, Doctor as _, Health};
 use leasehold_testbed::servers::redis::query;
 
 use super::*;
@@ -17,7 +18,7 @@ pub(super) fn store_with(deployment: &Deployment, rules: &str, layout: &str) -> 
         assert!(query(server, &line.split_whitespace().collect::<Vec<_>>()).unwrap().contains("OK"));
     }
     let url = deployment.url(layout).replace(servers::LOGIN, "locks:password@");
-    RedisStore::open_with(&url.parse().unwrap(), Clock::frozen()).unwrap()
+    RedisStore::open_with(&url.parse().unwrap(), Clock::frozen(), PROCESS_VARIABLES).unwrap()
 }
 
 async fn rights(store: &RedisStore) -> Check {
@@ -73,7 +74,10 @@ async fn doctor_compares_the_confirmation_on_replicas_with_redissons() {
 #[tokio::test]
 async fn without_pexpire_no_hash_is_left_behind() {
     let Some(deployment) = Deployment::single() else { return };
-    let error = store_with(&deployment, "-pexpire", "redisson").claim(&claim("denied")).await.unwrap_err();
+    let error = store_with(&deployment, "-pexpire", "redisson")
+        .claim(&claim("denied"), ClaimKind::Ordinary)
+        .await
+        .unwrap_err();
     assert_eq!(error.code(), leasehold_core::Code::DENIED, "{error}");
     assert!(!deployment.on::<bool>("EXISTS", "denied", ""));
 }

@@ -1,6 +1,6 @@
 //! The token counter of Redisson's `RFencedLock`.
 
-use leasehold_core::Grant;
+use leasehold_core::{ClaimKind, Grant};
 
 use super::*;
 
@@ -11,7 +11,9 @@ const COUNTERS: [(&str, &str); 2] =
 /// Acquires and releases a lock, asking for a run of tokens.
 async fn take_tokens(store: &RedisStore, key: &str, tokens: u32) -> Grant {
     let claim = Claim { tokens, ..claim(key) };
-    let State::Granted(grant) = store.claim(&claim).await.unwrap().state else { panic!("{key} is busy") };
+    let State::Granted(grant) = store.claim(&claim, ClaimKind::Ordinary).await.unwrap().state else {
+        panic!("{key} is busy")
+    };
     end(store, &claim).await;
     grant
 }
@@ -58,7 +60,7 @@ async fn a_counter_that_cannot_be_used_is_left_alone() {
     let (key, counter) = COUNTERS[0];
     for value in ["text", "9223372036854775807"] {
         let () = deployment.on("SET", counter, value);
-        assert!(!store.claim(&claim(key)).await.unwrap_err().is_retryable(), "{value}");
+        assert!(!store.claim(&claim(key), ClaimKind::Ordinary).await.unwrap_err().is_retryable(), "{value}");
         assert_eq!(deployment.on::<String>("GET", counter, ""), value);
         assert!(!deployment.on::<bool>("EXISTS", key, ""));
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use leasehold_core::Clock;
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_redis::RedisStore;
 use leasehold_testbed::servers::synced::Synced;
 
@@ -11,7 +12,8 @@ use super::setup::Setup;
 
 /// Opens the store on this server or cluster.
 pub(crate) fn synced(host: &Arc<Host>, setup: Setup, clock: &Clock) -> Synced {
-    let store = RedisStore::open_with(&host.url(setup).parse().unwrap(), clock.clone()).unwrap();
+    let store =
+        RedisStore::open_with(&host.url(setup).parse().unwrap(), clock.clone(), PROCESS_VARIABLES).unwrap();
     let mut synced = Synced::new(Arc::new(store), host.clocks().unwrap(), clock, host.clone());
     if let Host::Proxied(_, proxy) = &**host {
         // The proxy sends a script's commands one by one, but on a real server no key expires during a script.

@@ -1,7 +1,7 @@
 //! Interoperability with kazoo and Curator read-write locks: their readers share with ours, and their writers
 //! exclude both.
 
-use leasehold_core::{Claim, ClaimId, ClaimStatus, Entry, LockMode, Release, State, Store};
+use leasehold_core::{Claim, ClaimId, ClaimKind, ClaimStatus, Entry, LockMode, Release, State, Store};
 use leasehold_testbed::servers::zookeeper::{self, url};
 use zookeeper_client::{Acls, Client, CreateMode};
 
@@ -60,7 +60,7 @@ async fn foreign_writers_block_readers_and_writers() {
         for mode in [LockMode::SHARED, LockMode::EXCLUSIVE] {
             let theirs = enqueue_foreign(&client, stem).await;
             let ours = claim_in_mode(mode);
-            let ClaimStatus { state, cursor, .. } = store.claim(&ours).await.unwrap();
+            let ClaimStatus { state, cursor, .. } = store.claim(&ours, ClaimKind::Ordinary).await.unwrap();
             assert!(
                 matches!(state, State::Waiting { .. }),
                 "a foreign writer must exclude {mode}: {state:?}"

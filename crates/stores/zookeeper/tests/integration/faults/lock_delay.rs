@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Claim, Clock, LockDelay, QueuePolicy, Release, ReleaseMode, Renewal, State, Store};
+use leasehold_core::{
+    Claim, ClaimKind, Clock, LockDelay, QueuePolicy, Release, ReleaseMode, Renewal, State, Store,
+};
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::Server;
 use leasehold_testbed::servers::zookeeper::{self, url};
@@ -45,7 +47,7 @@ async fn wait_until_unheld(store: &ZooKeeperStore) -> leasehold_core::Snapshot {
 async fn wait_until_granted(store: &ZooKeeperStore, waiter: &Claim) {
     soon("the waiter is woken", async {
         loop {
-            let status = store.claim(waiter).await.unwrap();
+            let status = store.claim(waiter, ClaimKind::Ordinary).await.unwrap();
             match status.state {
                 State::Granted(_) => break,
                 _ => store.changed(&waiter.name, &status.cursor).await.unwrap(),
@@ -77,7 +79,10 @@ async fn unreleased_lease_starts_its_cooldown() {
         assert!(snapshot.closed.is_none() && snapshot.holders.len() == 1, "{snapshot:?}");
         assert!(matches!(renewed(&proxied, &dying, token).await.unwrap(), Renewal::Kept { .. }));
         assert!(
-            matches!(store.claim(&no_wait_claim()).await.unwrap().state, State::Waiting { .. }),
+            matches!(
+                store.claim(&no_wait_claim(), ClaimKind::Ordinary).await.unwrap().state,
+                State::Waiting { .. }
+            ),
             "the lock must be held"
         );
         assert_eq!(deferred_cooldowns(&server).await.len(), 1, "a lease with a cooldown must store a marker");
@@ -87,7 +92,10 @@ async fn unreleased_lease_starts_its_cooldown() {
         assert_eq!(closed.by, *dying.owner);
         assert_eq!(store.list("", None).await.unwrap(), std::slice::from_ref(&dying.name));
         assert!(
-            matches!(store.claim(&no_wait_claim()).await.unwrap().state, State::Closed(_)),
+            matches!(
+                store.claim(&no_wait_claim(), ClaimKind::Ordinary).await.unwrap().state,
+                State::Closed(_)
+            ),
             "the lock must be in cooldown"
         );
         wait_until_granted(&store, &claim("job")).await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{Clock, Release, Store};
 use leasehold_testbed::servers::zookeeper::{self, query, url};
 use leasehold_testbed::wait;
@@ -63,9 +64,12 @@ async fn waiter_polls_when_its_watch_event_is_lost() {
     let (address, lost) = drop_watch_events(server.address()).await;
     let store = open(&url(&server));
     let clock = Clock::frozen();
-    let proxied =
-        ZooKeeperStore::open_with(&zookeeper::url_at(&server, address).parse().unwrap(), clock.clone())
-            .unwrap();
+    let proxied = ZooKeeperStore::open_with(
+        &zookeeper::url_at(&server, address).parse().unwrap(),
+        clock.clone(),
+        PROCESS_VARIABLES,
+    )
+    .unwrap();
     let held = claim("job");
     let waiter = claim("job");
     granted(&store, &held).await;

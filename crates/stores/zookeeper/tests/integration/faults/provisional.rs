@@ -1,6 +1,7 @@
 //! A node is created before its claim knows whether it has to wait.
 #![cfg_attr(xtask, tier(default))]
 
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{Claim, Clock, Store as _, WAITER_TTL};
 use leasehold_testbed::servers::zookeeper::url;
 use leasehold_testbed::servers::{or_skip, patient};
@@ -13,8 +14,14 @@ use crate::faults::{claim, end, granted, open, server_config, waits};
 async fn waiter_that_dies_before_it_marks_its_node_is_told_from_a_holder() {
     let Some(server) = or_skip(server_config().start()) else { return };
     // With a frozen clock, a store does nothing in the background.
-    let open_idle =
-        || ZooKeeperStore::open_with(&patient(&url(&server)).parse().unwrap(), Clock::frozen()).unwrap();
+    let open_idle = || {
+        ZooKeeperStore::open_with(
+            &patient(&url(&server)).parse().unwrap(),
+            Clock::frozen(),
+            PROCESS_VARIABLES,
+        )
+        .unwrap()
+    };
     let store = open(&url(&server));
     let dead = open_idle();
     let closed = open_idle();

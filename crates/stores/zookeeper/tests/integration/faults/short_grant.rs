@@ -7,8 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{
-    Claim, Clock, Grant, LockDelay, Release, ReleaseMode, Renewal, Result, SHORT_GRANT, State, Store,
+    Claim, ClaimKind, Clock, Grant, LockDelay, Release, ReleaseMode, Renewal, Result, SHORT_GRANT, State,
+    Store,
 };
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::Server;
@@ -107,7 +109,7 @@ impl Setup {
         let proxy = Proxy::start(address, 1).unwrap();
         let clock = Clock::frozen();
         let proxied = format!("{}?timeout=30s", zookeeper::url_at(&server, proxy.address())).parse().unwrap();
-        let store = ZooKeeperStore::open_with(&proxied, clock.clone()).unwrap();
+        let store = ZooKeeperStore::open_with(&proxied, clock.clone(), PROCESS_VARIABLES).unwrap();
         let client = zookeeper::client(&server).await.unwrap();
         Some(Self { store, clock, proxy, log, other: open(&url(&server), ""), client, _server: server })
     }
@@ -123,7 +125,7 @@ impl Setup {
     /// Lets `waiter` wait for another client, and returns its grant.
     async fn grant_after_wait(&self, waiter: &Claim) -> Grant {
         self.wake(waiter).await;
-        grant(self.store.claim(waiter).await.unwrap().state)
+        grant(self.store.claim(waiter, ClaimKind::Ordinary).await.unwrap().state)
     }
 
     /// Lets `waiter` wait for another client, until it is woken.
@@ -171,11 +173,14 @@ async fn short_hold_takes_two_writes_and_three_reads() {
     let late = claim("job");
     let held = claim("job");
     end(&setup.other, &late).await;
-    assert_eq!(setup.store.claim(&late).await.unwrap().state, State::Spent);
+    assert_eq!(setup.store.claim(&late, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
     granted(&setup.other, &held).await;
     let cooldown = ReleaseMode::Closed { lasting: Duration::from_secs(600), note: held.note.clone() };
     setup.other.release(&held.name, held.id, cooldown).await.unwrap();
-    assert!(matches!(setup.store.claim(&claim("job")).await.unwrap().state, State::Closed(_)));
+    assert!(matches!(
+        setup.store.claim(&claim("job"), ClaimKind::Ordinary).await.unwrap().state,
+        State::Closed(_)
+    ));
 }
 
 #[tokio::test]
@@ -184,7 +189,7 @@ async fn woken_claim_is_one_write_and_gives_the_full_ttl() {
     let waiter = claim("job");
     setup.wake(&waiter).await;
     setup.take_log();
-    let Grant { token, ttl, .. } = grant(setup.store.claim_when_woken(&waiter).await.unwrap().state);
+    let Grant { token, ttl, .. } = grant(setup.store.claim(&waiter, ClaimKind::Woken).await.unwrap().state);
     let mut log = setup.take_log();
     log.retain(|code| *code != REMOVE_WATCHES);
     assert_eq!(log, [MULTI]);
@@ -197,7 +202,7 @@ async fn woken_claim_is_one_write_and_gives_the_full_ttl() {
     // The servers cap this TTL, so a renewal follows anyway.
     let capped = Claim { ttl: Duration::from_secs(600), ..claim("job") };
     setup.wake(&capped).await;
-    assert_eq!(grant(setup.store.claim_when_woken(&capped).await.unwrap().state).ttl, SHORT_GRANT);
+    assert_eq!(grant(setup.store.claim(&capped, ClaimKind::Woken).await.unwrap().state).ttl, SHORT_GRANT);
 }
 
 #[tokio::test]
@@ -209,10 +214,10 @@ async fn interrupted_woken_claim_can_be_retried_or_released() {
             let waiter = claim("job");
             setup.wake(&waiter).await;
             proxy.set(mode);
-            assert!(store.claim_when_woken(&waiter).await.unwrap_err().outcome_unknown());
+            assert!(store.claim(&waiter, ClaimKind::Woken).await.unwrap_err().outcome_unknown());
             proxy.set(Mode::Pass);
             if retries {
-                grant(answered(async || store.claim(&waiter).await).await.state);
+                grant(answered(async || store.claim(&waiter, ClaimKind::Ordinary).await).await.state);
                 assert_eq!(setup.queue_length().await, 1, "{mode:?}");
             }
             answered(async || store.release(&waiter.name, waiter.id, ReleaseMode::Open).await).await;
@@ -239,7 +244,7 @@ async fn first_renewal_moves_the_node_and_gives_the_full_ttl() {
     let waiter = claim("job");
     let Grant { token, ttl, .. } = setup.grant_after_wait(&waiter).await;
     assert_eq!(ttl, SHORT_GRANT);
-    let cursor = store.claim(&waiter).await.unwrap().cursor;
+    let cursor = store.claim(&waiter, ClaimKind::Ordinary).await.unwrap().cursor;
     let mut ended = store.changed(&waiter.name, &cursor);
     let renewals = async {
         for _ in 0..2 {
@@ -320,7 +325,7 @@ async fn interrupted_move_can_be_retried_released_or_abandoned() {
                 assert!(renewed(store, &waiter, token).await.unwrap_err().outcome_unknown());
             }
             proxy.set(Mode::Pass);
-            let repeated = answered(async || store.claim(&waiter).await).await.state;
+            let repeated = answered(async || store.claim(&waiter, ClaimKind::Ordinary).await).await.state;
             assert!(matches!(repeated, State::Granted(grant) if grant.token == token), "{repeated:?}");
             if then == "retry" {
                 let renewal = answered(async || renewed(store, &waiter, token).await).await;
@@ -336,7 +341,7 @@ async fn interrupted_move_can_be_retried_released_or_abandoned() {
             // This also waits until the session for the TTL has reconnected.
             answered(async || store.inspect(&waiter.name).await).await;
             assert_eq!(setup.queue_length().await, 0, "{mode:?} {then}");
-            assert_eq!(store.claim(&waiter).await.unwrap().state, State::Spent);
+            assert_eq!(store.claim(&waiter, ClaimKind::Ordinary).await.unwrap().state, State::Spent);
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use leasehold_core::{Claim, Renewal, State, Store as _};
+use leasehold_core::{Claim, ClaimKind, Renewal, State, Store as _};
 use leasehold_testbed::faults::proxy::Proxy;
 use leasehold_testbed::servers::or_skip;
 use leasehold_testbed::servers::zookeeper::{url, url_at};
@@ -81,7 +81,7 @@ async fn lease_never_outlasts_the_negotiated_timeout() {
         assert!(matches!(answer(&short, short_token).await, Renewal::Kept { .. }));
         end(&store, &long).await;
         let next = Claim { ttl: TTL, ..claim(long.name.as_str()) };
-        let state = store.claim(&next).await.unwrap().state;
+        let state = store.claim(&next, ClaimKind::Ordinary).await.unwrap().state;
         assert!(matches!(state, State::Granted(grant) if grant.ttl <= LIMIT), "{state:?}");
     }
 }

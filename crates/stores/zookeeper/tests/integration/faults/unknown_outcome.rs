@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{Claim, Clock, Note, Release, ReleaseMode, Renew, Renewal, Store, Token};
 use leasehold_testbed::faults::proxy::{Fault, Mode, Proxy};
 use leasehold_testbed::servers::Server;
@@ -41,7 +42,7 @@ impl Setup {
         let proxy = Proxy::start(server.address(), 1).unwrap();
         let clock = Clock::frozen();
         let proxied = format!("{}?timeout=30s", zookeeper::url_at(server, proxy.address())).parse().unwrap();
-        let store = ZooKeeperStore::open_with(&proxied, clock.clone()).unwrap();
+        let store = ZooKeeperStore::open_with(&proxied, clock.clone(), PROCESS_VARIABLES).unwrap();
         let other = open(&url(server), "");
         let client = zookeeper::client(server).await.unwrap();
         // Open the session now, so that no fault hits its handshake.

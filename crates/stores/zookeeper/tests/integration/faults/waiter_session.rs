@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Clock, Release, ReleaseMode, Renewal, State, Store, WAITER_TTL};
+use leasehold_core::store_support::PROCESS_VARIABLES;
+use leasehold_core::{ClaimKind, Clock, Release, ReleaseMode, Renewal, State, Store, WAITER_TTL};
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::zookeeper::{self, url};
 use leasehold_zookeeper::ZooKeeperStore;
@@ -30,7 +31,7 @@ async fn dead_waiter_does_not_block_for_its_ttl() {
     let turn = async {
         loop {
             store.changed(&next.name, &cursor).await.unwrap();
-            let status = store.claim(&next).await.unwrap();
+            let status = store.claim(&next, ClaimKind::Ordinary).await.unwrap();
             if matches!(status.state, State::Granted(_)) {
                 break;
             }
@@ -84,7 +85,12 @@ async fn slow_response_keeps_the_position() {
     let Some(server) = or_skip(server_config().line("minSessionTimeout=20000").start()) else { return };
     let proxy = Proxy::start(server.address(), 1).unwrap();
     let open_with_clock = |url: String, clock: &Clock| {
-        ZooKeeperStore::open_with(&format!("{url}?timeout=20s").parse().unwrap(), clock.clone()).unwrap()
+        ZooKeeperStore::open_with(
+            &format!("{url}?timeout=20s").parse().unwrap(),
+            clock.clone(),
+            PROCESS_VARIABLES,
+        )
+        .unwrap()
     };
     let clock = Clock::frozen();
     let proxied = open_with_clock(zookeeper::url_at(&server, proxy.address()), &clock);
@@ -102,7 +108,7 @@ async fn slow_response_keeps_the_position() {
     // The store checks for abandoned positions four times a second.
     proxy.set(Mode::Delay(Duration::from_millis(500)));
     let advance = async { clock.advance(WAITER_TTL + Duration::from_secs(1)) };
-    let (status, ()) = tokio::join!(proxied.claim(&slow), advance);
+    let (status, ()) = tokio::join!(proxied.claim(&slow, ClaimKind::Ordinary), advance);
     assert!(matches!(status.unwrap().state, State::Waiting { .. }));
     proxy.set(Mode::Pass);
     let waiters = async || {
@@ -137,7 +143,7 @@ async fn lost_response_keeps_the_position_and_leaves_no_node() {
             let second = claim("job");
             proxy.drop_next_replies(lost_replies);
             soon("the claim is queued", async {
-                while let Err(error) = proxied.claim(&second).await {
+                while let Err(error) = proxied.claim(&second, ClaimKind::Ordinary).await {
                     assert!(error.is_retryable(), "{error}");
                 }
             })
@@ -151,11 +157,11 @@ async fn lost_response_keeps_the_position_and_leaves_no_node() {
             })
             .await;
             proxy.drop_next_replies(lost_replies);
-            let first = proxied.claim(&waiter).await;
+            let first = proxied.claim(&waiter, ClaimKind::Ordinary).await;
             if !abandons {
                 soon("the claim is granted", async {
                     loop {
-                        match proxied.claim(&waiter).await {
+                        match proxied.claim(&waiter, ClaimKind::Ordinary).await {
                             Ok(status) if matches!(status.state, State::Granted(_)) => break,
                             Ok(status) => panic!("{status:?} after {first:?}"),
                             Err(error) => assert!(error.is_retryable(), "{error}"),
@@ -190,7 +196,7 @@ async fn expected_waiter_starts_in_the_waiter_session_and_still_gets_its_full_tt
     }
     let unmoved = nodes(&client, "job").await.into_iter().filter(|node| !node.contains("-m")).count();
     assert_eq!(unmoved, 2, "the holder and the third waiter");
-    let State::Granted(grant) = store.claim(&claim("free")).await.unwrap().state else {
+    let State::Granted(grant) = store.claim(&claim("free"), ClaimKind::Ordinary).await.unwrap().state else {
         panic!("a free lock must be granted")
     };
     assert!(grant.ttl > 10 * WAITER_TTL, "{grant:?}");
@@ -202,9 +208,12 @@ async fn claim_whose_response_was_lost_still_finds_its_tombstone() {
     let proxy = Proxy::start(server.address(), 1).unwrap();
     // The frozen clock stops the heartbeats, whose replies could be lost instead.
     let through_proxy = zookeeper::url_at(&server, proxy.address()).parse().unwrap();
-    let proxied =
-        leasehold_zookeeper::ZooKeeperStore::open_with(&through_proxy, leasehold_core::Clock::frozen())
-            .unwrap();
+    let proxied = leasehold_zookeeper::ZooKeeperStore::open_with(
+        &through_proxy,
+        leasehold_core::Clock::frozen(),
+        PROCESS_VARIABLES,
+    )
+    .unwrap();
     let store = open(&url(&server));
     let earlier = claim("job");
     let late = claim("job");
@@ -212,10 +221,10 @@ async fn claim_whose_response_was_lost_still_finds_its_tombstone() {
     end(&proxied, &earlier).await;
     end(&store, &late).await;
     proxy.drop_next_replies(1);
-    assert!(proxied.claim(&late).await.unwrap_err().outcome_unknown());
+    assert!(proxied.claim(&late, ClaimKind::Ordinary).await.unwrap_err().outcome_unknown());
     let repeat = async {
         loop {
-            match proxied.claim(&late).await {
+            match proxied.claim(&late, ClaimKind::Ordinary).await {
                 Ok(status) => break status.state,
                 Err(error) => assert!(error.is_retryable(), "{error}"),
             }

@@ -1,5 +1,6 @@
 //! Watches across a lost connection, and their removal. The clock is frozen, so no waiter polls.
 
+use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{Clock, Store};
 use leasehold_testbed::faults::proxy::{Mode, Proxy};
 use leasehold_testbed::servers::Server;
@@ -26,6 +27,7 @@ async fn waiter_sees_a_release_that_happened_without_a_connection() {
     let proxied = ZooKeeperStore::open_with(
         &zookeeper::url_at(&server, proxy.address()).parse().unwrap(),
         Clock::frozen(),
+        PROCESS_VARIABLES,
     )
     .unwrap();
     let held = claim("job");
@@ -50,7 +52,8 @@ async fn waiter_sees_a_release_that_happened_without_a_connection() {
 #[tokio::test]
 async fn cancelled_wait_leaves_no_watch_on_the_server() {
     let Some(server) = or_skip(server_config().line("minSessionTimeout=60000").start()) else { return };
-    let store = ZooKeeperStore::open_with(&url(&server).parse().unwrap(), Clock::frozen()).unwrap();
+    let store = ZooKeeperStore::open_with(&url(&server).parse().unwrap(), Clock::frozen(), PROCESS_VARIABLES)
+        .unwrap();
     let held = claim("job");
     let waiter = claim("job");
     granted(&store, &held).await;

@@ -444,7 +444,8 @@ public final class Leasehold implements AutoCloseable {
             NativeLibrary.load();
             Logs.updateLevel();
             warnOfIgnoredVariables();
-            Request request = new Request().text(url).text(namespace).duration(timeout).text(program)
+            // Java has no environment variables apart from those of the process.
+            Request request = new Request().number(0).text(url).text(namespace).duration(timeout).text(program)
                     .text(user).text(password).text(trusted)
                     .text(ifSet("javax.net.ssl.trustStore", "call trustStore(file, password) on Leasehold.builder()"))
                     .text(ifSet("javax.net.ssl.keyStore", "name PEM files with cert= and key= in the store's URL"))
