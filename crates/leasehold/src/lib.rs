@@ -50,7 +50,7 @@
 //! | `sqlite` (default) | SQLite, for the processes of one host | `sqlite:` |
 //! | `redis` | Redis, Valkey and Tair | `redis:`, `valkey:`, `tair:`, `redis+unix:` |
 //! | | Redis Sentinel and Redis Cluster | `redis+sentinel:`, `redis+cluster:` |
-//! | | Redlock, a [`Quorum`] of independent Redis servers | `redlock+redis:` |
+//! | | Redlock, a quorum of independent Redis servers | `redlock+redis:` |
 //! | `etcd` | etcd | `etcd:` |
 //! | `zookeeper` | ZooKeeper | `zookeeper:` |
 //! | `postgres` | PostgreSQL | `postgres:` |
@@ -171,7 +171,6 @@ pub use primitives::reentrant::Scope;
 pub use primitives::run::Outcome;
 pub use primitives::rwlock::RwLock;
 pub use store::open::{Setup, setup};
-pub use store::quorum::{Quorum, QuorumBuilder};
 pub use telemetry::event::{DeadlockedWaiter, Event, Observer};
 #[cfg(feature = "metrics")]
 pub use telemetry::metrics::Metrics;

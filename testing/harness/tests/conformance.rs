@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use leasehold::{Clock, Quorum, QuorumBuilder, Store};
+use leasehold::{Clock, Store};
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_harness::servers::clock::{self, FakeClock};
@@ -15,7 +15,7 @@ use leasehold_harness::servers::nodes::Nodes;
 use leasehold_harness::servers::redis::{Redis, query};
 use leasehold_harness::servers::require;
 use leasehold_harness::servers::synced::{InFlight, Settled, Synced};
-use leasehold_redis::RedisNodes;
+use leasehold_redis::{Quorum, QuorumBuilder, RedisNodes};
 
 const NODES: usize = 5;
 const RANDOM: &str = "random_operations_agree_with_the_model";

@@ -15,7 +15,7 @@ const CALLERS: &[(&str, &[&str])] = &[
     ("release_settled", &["engine/ops/release.rs"]),
 ];
 /// Stores that wrap other stores, and so forward every call.
-const WRAPPERS: &[&str] = &["store/quorum", "sim/fault_store.rs"];
+const WRAPPERS: &[&str] = &["sim/fault_store.rs"];
 /// The only file that may name a store crate.
 const OPEN: &str = "store/open.rs";
 
@@ -54,7 +54,7 @@ mod tests {
         };
         let calls = "fn f() { select! { a = store.claim(&c) => lease.release() } }";
         assert_eq!(
-            ["lease.rs", "engine/ops/driver.rs", "store/quorum/a.rs"].map(|file| problems(file, calls)),
+            ["lease.rs", "engine/ops/driver.rs", "sim/fault_store.rs"].map(|file| problems(file, calls)),
             [1, 0, 0]
         );
         assert_eq!(["lease.rs", OPEN].map(|file| problems(file, "use leasehold_redis::Store;")), [1, 0]);

@@ -4,8 +4,6 @@ use std::sync::Arc;
 
 use leasehold_core::{Clock, Code, ConfigError, MemoryStore, Result, Scheme, Store, StoreUrl};
 
-#[cfg(feature = "redis")]
-use super::quorum::Quorum;
 use crate::sys::Lookup;
 
 /// Keeps the stores of this process ready for a `fork`, so that the child can connect again. Drop it in the parent.
@@ -92,12 +90,7 @@ pub(crate) fn open(
         }
         #[cfg(feature = "redis")]
         Scheme::RedlockRedis | Scheme::RedlockRediss => {
-            let nodes = leasehold_redis::RedisNodes::open_with(url, &clock, variables)?;
-            let extra_time = nodes.extra_time();
-            let stores = nodes.stores.into_iter().map(|store| Arc::new(store) as Arc<dyn Store>).collect();
-            let quorum = Quorum::builder(stores).clock(clock).label(nodes.label).nodes_keep_tombstones();
-            let quorum = quorum.extra_time(extra_time);
-            let quorum = quorum.node_timeout(nodes.node_timeout).longest_ttl(nodes.longest_ttl).build()?;
+            let quorum = leasehold_redis::Quorum::open_with(url, clock, variables)?;
             Ok(Opened { store: Arc::new(quorum), created: None })
         }
         #[cfg(feature = "etcd")]

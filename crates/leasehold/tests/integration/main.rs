@@ -6,6 +6,7 @@ mod blocking_parity;
 mod engine;
 mod jobs;
 mod pins;
+#[cfg(feature = "redis")]
 mod quorum;
 mod sim;
 mod store_errors;

@@ -9,8 +9,8 @@ use leasehold::sim::{FaultStore, InjectedFault, Sim};
 use leasehold::{
     Baseline, Builder, DeadlockedWaiter, Election, Event, FailOpenLock, FailOpenRun, FallbackLease,
     FallbackLock, HandOver, Held, LeaderWatch, Lease, LeasePair, LeaseSet, LeaseState, LeaseTicket,
-    Leasehold, Ledger, Lock, LockAll, LockPair, Outcome, Period, Quorum, QuorumBuilder, Remembered, Result,
-    RwLock, Scope, Setup, Term, Token, Zone, blocking, config,
+    Leasehold, Ledger, Lock, LockAll, LockPair, Outcome, Period, Remembered, Result, RwLock, Scope, Setup,
+    Term, Token, Zone, blocking, config,
 };
 
 fn thread_safe<T: Send + Sync + Unpin + 'static>() {}
@@ -83,8 +83,6 @@ fn types_are_send_and_sync() {
     thread_safe::<config::Config>();
     thread_safe::<Sim>();
     thread_safe::<FaultStore>();
-    thread_safe::<Quorum>();
-    thread_safe::<QuorumBuilder>();
     thread_safe::<InjectedFault>();
     thread_safe::<leasehold::Error>();
     thread_safe::<leasehold::Busy>();

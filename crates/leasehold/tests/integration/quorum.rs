@@ -1,4 +1,4 @@
-//! Quorum guarantees when nodes fail, lose data or respond late.
+//! The guarantees of a client on Redlock's quorum, when nodes fail, lose data or respond late.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,8 +6,9 @@ use std::time::Duration;
 use futures_util::future::join;
 use leasehold::config::DEFAULT_TTL;
 use leasehold::sim::{FaultStore, InjectedFault};
-use leasehold::{Clock, Code, Error, LeaseState, Leasehold, LockName, MemoryStore, Op, Quorum, Store, Token};
+use leasehold::{Clock, Code, Error, Health, LeaseState, Leasehold, LockName, MemoryStore, Op, Store, Token};
 use leasehold_core::{Claim, ClaimId, ClaimKind, LockDelay, LockMode, Note, QueuePolicy, State};
+use leasehold_redis::Quorum;
 use tokio::time::sleep;
 
 use crate::support::{ms, paused, secs};
@@ -494,4 +495,14 @@ async fn listing_may_take_longer_than_the_node_timeout() {
     };
     let (names, ()) = join(host.quorum.list("", None), heal).await;
     assert_eq!(names.unwrap(), [LockName::parse("x").unwrap()]);
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn doctor_skips_a_missing_feature_and_fits_the_longest_ttl() {
+    let nodes = [(); 3].map(|()| Arc::new(paused::store()) as Arc<dyn Store>);
+    let quorum = Quorum::builder(nodes.into()).clock(paused::clock()).longest_ttl(secs(9)).build().unwrap();
+    let checks = paused::builder().store(Arc::new(quorum)).checkup(DEFAULT_TTL).await.unwrap();
+    assert!(checks.iter().all(|check| check.health < Health::Warning), "{checks:#?}");
+    let skipped: Vec<_> = checks.iter().filter(|check| check.skipped).map(|check| check.name).collect();
+    assert_eq!(skipped, ["shared"]);
 }

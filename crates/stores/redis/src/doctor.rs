@@ -14,7 +14,7 @@ use leasehold_core::{Check, Code, Health, LockName, Op, Result, ServerTime, Stor
 
 use crate::config::{ServerAddr, Topology};
 use crate::conn::commands::{Eviction, config, info};
-use crate::conn::quorum::Quorum;
+use crate::conn::quorum::Membership;
 use crate::conn::router::Node;
 use crate::error::{self, Failure};
 use crate::ops::Context;
@@ -104,7 +104,7 @@ impl Context {
             checks.push(self.check_events().await);
             checks.push(self.check_foreign_keys().await);
         }
-        checks.extend(self.quorum.as_ref().map(Quorum::check));
+        checks.extend(self.quorum.as_ref().map(Membership::check));
         checks
     }
 

@@ -40,7 +40,7 @@
 //!   Leasehold lease is shortened again on the next claim for its lock.
 //! - Replicas are rejected. With Sentinel (`redis+sentinel://s1,s2,s3/main`), the client discovers the master
 //!   and drops its connection to the old one as soon as a sentinel reports a failover; see
-//!   docs/stores/redis.md. [`RedisNodes`] opens several independent servers for use as a quorum.
+//!   docs/stores/redis.md. [`Quorum`] combines several independent servers instead (Redlock).
 //! - In a cluster, locks in a migrating slot cannot be acquired or released, and names in different slots
 //!   cannot be claimed atomically. docs/stores/redis.md lists the other differences.
 //! - Third-party holders send no notification on release, so the first waiter polls every 0.1 s or less. With
@@ -70,5 +70,5 @@ mod watch;
 #[doc(hidden)]
 pub use config::implied_prefix;
 pub use conn::dial::{Dial, Transport};
-pub use redlock::RedisNodes;
+pub use redlock::{Quorum, QuorumBuilder, RedisNodes};
 pub use store::RedisStore;

@@ -26,7 +26,7 @@ use self::list::LatestScan;
 use crate::config::Settings;
 use crate::conn::dial::Dialer;
 use crate::conn::lender::Lender;
-use crate::conn::quorum::Quorum;
+use crate::conn::quorum::Membership;
 use crate::conn::router::Router;
 use crate::error::{self, Failure};
 use crate::schema::keys::Keys;
@@ -43,7 +43,7 @@ pub(crate) struct Context {
     pub(crate) settings: Settings,
     pub(crate) router: Router,
     /// The Redlock quorum that this server is a node of, if any.
-    pub(crate) quorum: Option<Quorum>,
+    pub(crate) quorum: Option<Membership>,
     waiters: Arc<Waiters>,
     /// The subscriptions in Redisson's layout, which has no queue to register waiters in.
     channels: Channels,
@@ -64,7 +64,7 @@ impl Context {
     pub(crate) fn new(
         settings: Settings,
         dialer: &Dialer,
-        quorum: Option<Quorum>,
+        quorum: Option<Membership>,
         clock: Clock,
     ) -> Result<Self> {
         let to_error = |failure: Failure| failure.into_error(Op::Open, None, &settings.label);

@@ -15,7 +15,7 @@ use leasehold_core::{
 
 use crate::config::{Settings, Topology};
 use crate::conn::dial::{Dial, Dialer};
-use crate::conn::quorum::Quorum;
+use crate::conn::quorum::Membership;
 use crate::conn::router::Router;
 use crate::ops::{Context, Submission};
 
@@ -59,7 +59,7 @@ impl RedisStore {
     pub(crate) fn new(
         settings: Settings,
         dialer: &Dialer,
-        quorum: Option<Quorum>,
+        quorum: Option<Membership>,
         clock: Clock,
     ) -> Result<Self> {
         Context::new(settings, dialer, quorum, clock).map(|context| Self(Arc::new(context)))

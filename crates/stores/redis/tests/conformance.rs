@@ -5,11 +5,12 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use leasehold_conformance::{Check, Fixture, Suite};
 use leasehold_core::store_support::hex_id;
-use leasehold_core::{ClaimId, Clock, StoreUrl};
-use leasehold_redis::RedisStore;
+use leasehold_core::{ClaimId, Clock, MemoryStore, Store, StoreUrl};
+use leasehold_redis::{Quorum, RedisStore};
 use leasehold_testbed::servers::require;
 
 mod integration {
@@ -32,11 +33,14 @@ fn main() -> ExitCode {
     let sentinel = variant("redis through Sentinel", "sentinel", Setup::Sentinel);
     #[cfg_attr(xtask, tier(default))]
     let redisson = variant("redis with layout=redisson", "redisson", Setup::Redisson);
+    #[cfg_attr(xtask, tier(default))]
+    let quorum = Suite::new("quorum", || async { quorum_in_memory() }).called("quorum").as_one();
     let suites = [
         the_whole_suite,
         cluster,
         sentinel,
         redisson,
+        quorum,
         suite("redis in real time", Setup::RealTime).called("real_time"),
         variant("redis over a Unix socket", "socket", Setup::Socket),
         variant("redis over TLS", "tls", Setup::Tls),
@@ -105,4 +109,16 @@ fn fixture(setup: Setup) -> Check<Fixture> {
         .trims_skips_first()
         .full_grant_when_woken()
         .guard(pooled))
+}
+
+/// Two clients of a quorum of five memory stores. testing/harness runs the suite on Redis servers.
+fn quorum_in_memory() -> Check<Fixture> {
+    let clock = Clock::frozen();
+    let nodes: Vec<_> = (0..5).map(|_| MemoryStore::with_clock(clock.clone())).collect();
+    let client = || {
+        let nodes = nodes.iter().map(|node| Arc::new(node.clone()) as Arc<dyn Store>).collect();
+        Quorum::builder(nodes).clock(clock.clone()).build()
+    };
+    // A node whose clock steps is temporarily excluded from voting. The quorum's own tests cover that.
+    Ok(Fixture::new(client()?).second(client()?).clock(clock).one_clock().of_several().trims_skips_first())
 }

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold::{Clock, MemoryStore, Quorum, Store};
+use leasehold::{Clock, MemoryStore, Store};
 use leasehold_conformance::{Chaos, Check, FaultRates};
 use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_etcd::EtcdStore;
 use leasehold_mysql::MySqlStore;
 use leasehold_postgres::PostgresStore;
-use leasehold_redis::{RedisNodes, RedisStore};
+use leasehold_redis::{Quorum, RedisNodes, RedisStore};
 use leasehold_zookeeper::ZooKeeperStore;
 
 use super::environment::{Backend, ByUrl, RemoteWithFaults, WithFaults};

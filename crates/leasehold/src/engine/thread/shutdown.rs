@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::select;
+use leasehold_core::store_support::may_remain;
 use leasehold_core::{LostReason, Op, Result, fault};
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -16,7 +17,6 @@ use crate::engine::context::watchdog::Key;
 use crate::engine::errors;
 use crate::engine::ops::{release, sweep};
 use crate::engine::state::LeaseInner;
-use crate::store::leftovers::may_remain;
 
 /// The minimum time for cleanup, whatever the timeout, so that releases still reach a slow server.
 const MIN_CLEANUP: Duration = Duration::from_secs(1);

@@ -50,8 +50,11 @@ async fn unused_lease_starts_no_cooldown() {
 #[tokio::test]
 async fn a_cooldown_is_ended_only_for_the_owner_who_started_it() {
     let node = || std::sync::Arc::new(leasehold::MemoryStore::new()) as std::sync::Arc<dyn leasehold::Store>;
-    let quorum = leasehold::Quorum::new(vec![node(), node(), node()]).unwrap();
-    for store in [node(), std::sync::Arc::new(quorum)] {
+    for store in [
+        node(),
+        #[cfg(feature = "redis")]
+        std::sync::Arc::new(leasehold_redis::Quorum::new(vec![node(), node(), node()]).unwrap()),
+    ] {
         let client = leasehold::Leasehold::builder().namespace("app").store(store);
         let lock = client.lock("x");
         lock.clone().at_least(secs(600)).run(async |_| ()).await.unwrap();

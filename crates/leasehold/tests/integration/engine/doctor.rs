@@ -1,13 +1,11 @@
 //! The health check tries each feature, and passes only if all of them work.
 
-use std::sync::Arc;
-
 use leasehold::config::DEFAULT_TTL;
 use leasehold::sim::InjectedFault;
-use leasehold::{Health, LockName, MarkerKind, Op, Quorum, Store};
+use leasehold::{Health, LockName, MarkerKind, Op, Store};
 
 use crate::support::ledger::client_with_ledger_faults;
-use crate::support::{paused, secs};
+use crate::support::paused;
 
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn a_broken_feature_is_reported_and_nothing_is_left() {
@@ -27,14 +25,4 @@ async fn a_broken_feature_is_reported_and_nothing_is_left() {
         let name = LockName::parse("leasehold-doctor").unwrap();
         assert_eq!(store.store().ledger().unwrap().marks(MarkerKind::Once, &name).await.unwrap(), []);
     }
-}
-
-#[tokio::test(flavor = "local", start_paused = true)]
-async fn a_missing_feature_is_skipped_and_the_trial_fits_the_longest_ttl() {
-    let nodes = [(); 3].map(|()| Arc::new(paused::store()) as Arc<dyn Store>);
-    let quorum = Quorum::builder(nodes.into()).clock(paused::clock()).longest_ttl(secs(9)).build().unwrap();
-    let checks = paused::builder().store(Arc::new(quorum)).checkup(DEFAULT_TTL).await.unwrap();
-    assert!(checks.iter().all(|check| check.health < Health::Warning), "{checks:#?}");
-    let skipped: Vec<_> = checks.iter().filter(|check| check.skipped).map(|check| check.name).collect();
-    assert_eq!(skipped, ["shared"]);
 }

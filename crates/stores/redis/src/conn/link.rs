@@ -31,7 +31,7 @@ pub(crate) use self::replicas::wait_command;
 use crate::config::{Settings, Topology};
 use crate::conn::connector::{ConnectOptions, Connector, login};
 use crate::conn::dial::Dialer;
-use crate::conn::quorum::{CONNECT_ROUND_TRIPS, ExtraTime, OPEN_ROUND_TRIPS, Quorum};
+use crate::conn::quorum::{CONNECT_ROUND_TRIPS, ExtraTime, Membership, OPEN_ROUND_TRIPS};
 use crate::conn::sentinel::{SentinelClient, Target};
 use crate::error::{Failure, Result};
 use crate::schema::script::{Script, first_key};
@@ -53,7 +53,7 @@ pub(crate) struct Link {
     meter: Arc<Patience>,
     restart_delay: Duration,
     label: String,
-    quorum: Option<Quorum>,
+    quorum: Option<Membership>,
     pub(crate) extra_time: ExtraTime,
     clock: Clock,
     loss_signals: Arc<LossSignals>,
@@ -85,7 +85,7 @@ impl Link {
     pub(crate) fn new(
         settings: &Settings,
         dialer: &Dialer,
-        quorum: Option<Quorum>,
+        quorum: Option<Membership>,
         clock: Clock,
     ) -> Result<Self> {
         let Settings { user, password, database, timeout: request_timeout, patience, .. } = settings;

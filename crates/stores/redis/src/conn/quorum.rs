@@ -21,7 +21,7 @@ pub(crate) const CONNECT_ROUND_TRIPS: u32 = 2 * OPEN_ROUND_TRIPS;
 
 /// One client's node list, and the conflicting lists that its nodes report.
 #[derive(Debug, Clone)]
-pub(crate) struct Quorum(Arc<Inner>);
+pub(crate) struct Membership(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -33,7 +33,7 @@ struct Inner {
     others: Mutex<BTreeMap<String, BTreeSet<String>>>,
 }
 
-impl Quorum {
+impl Membership {
     /// Creates the list of `hosts` for `epoch`. Clients with the same key prefix belong to the same quorum.
     pub(crate) fn new(hosts: &[Endpoint], prefix: &str, epoch: u32) -> Self {
         let host = |host: &Endpoint| {

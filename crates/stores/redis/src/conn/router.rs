@@ -12,7 +12,7 @@ use crate::conn::cluster::slots::Address;
 use crate::conn::cluster::{Cluster, NodeObserver};
 use crate::conn::dial::Dialer;
 use crate::conn::link::{Connection, Link};
-use crate::conn::quorum::Quorum;
+use crate::conn::quorum::Membership;
 use crate::error::{Failure, Result};
 use crate::schema::keys::{KeyRule, slot};
 use crate::schema::script::{Script, with_requested_keys};
@@ -146,7 +146,7 @@ impl Router {
     pub(crate) fn new(
         settings: &Settings,
         dialer: &Dialer,
-        quorum: Option<Quorum>,
+        quorum: Option<Membership>,
         clock: &Clock,
         observer: Arc<dyn NodeObserver>,
     ) -> Result<Self> {

@@ -92,7 +92,7 @@ mod tests {
     use leasehold_core::{RecordKind, Store};
 
     use super::*;
-    use crate::MemoryStore;
+    use leasehold_core::MemoryStore;
 
     #[tokio::test]
     async fn skips_on_a_lagging_node_do_not_hide_a_run() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use leasehold_core::store_support::never_connected;
+use leasehold_core::store_support::{minutes_and_seconds, never_connected};
 use leasehold_core::{
     BootTime, Code, Effect, Error, ErrorDetail, LockName, Op, Result, Store, StoreError, StoreErrorKind,
 };
@@ -15,7 +15,6 @@ use tokio::task::AbortHandle;
 
 use super::Quorum;
 use super::node::Node;
-use crate::store::leftovers::minutes_and_seconds;
 
 /// One node's response.
 pub(super) struct Response<T> {

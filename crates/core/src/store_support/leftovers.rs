@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use leasehold_core::{Error, ErrorDetail, LockName, Op, StoreError, StoreErrorKind};
+use crate::{Error, ErrorDetail, LockName, Op, StoreError, StoreErrorKind};
 
 /// An error names at most this many locks.
 const MAX_NAMED: usize = 10;
 
 /// Returns the error that names the locks that a closed client may leave behind.
-pub(crate) fn may_remain(store: &str, locks: &BTreeMap<LockName, Duration>) -> Error {
+#[must_use]
+pub fn may_remain(store: &str, locks: &BTreeMap<LockName, Duration>) -> Error {
     let describe = |(name, remaining): (&LockName, &Duration)| {
         format!("{name} may remain locked for up to {}", minutes_and_seconds(*remaining))
     };
@@ -25,7 +26,8 @@ pub(crate) fn may_remain(store: &str, locks: &BTreeMap<LockName, Duration>) -> E
 }
 
 /// Formats a duration, rounded up to whole seconds.
-pub(super) fn minutes_and_seconds(duration: Duration) -> String {
+#[must_use]
+pub fn minutes_and_seconds(duration: Duration) -> String {
     let seconds = duration.as_secs() + u64::from(duration.subsec_nanos() > 0);
     match (seconds / 60, seconds % 60) {
         (0, seconds) => format!("{seconds}s"),
