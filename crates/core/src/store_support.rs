@@ -10,6 +10,7 @@ pub mod durations;
 mod failure;
 mod foreign;
 mod hash;
+pub mod identity;
 mod leftovers;
 mod listings;
 mod names;

@@ -170,7 +170,7 @@ pub use primitives::pair::{LeasePair, LockPair};
 pub use primitives::reentrant::Scope;
 pub use primitives::run::Outcome;
 pub use primitives::rwlock::RwLock;
-pub use store::open::{Setup, setup};
+pub use store::open::{Setup, setup, store_identity};
 pub use telemetry::event::{DeadlockedWaiter, Event, Observer};
 #[cfg(feature = "metrics")]
 pub use telemetry::metrics::Metrics;

@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use leasehold::config::{Config, StoreChoice};
-use leasehold::{Code, LockName, Scheme, StoreUrl, Token};
+use leasehold::{Code, LockName, Token};
 use leasehold_query::format::sanitize;
 use serde_json::{Value, json};
 
@@ -27,25 +27,6 @@ pub(crate) const VARIABLE: &str = leasehold::jobs::CHAIN_VARIABLE;
 const VERSION: &str = "v1";
 /// How long an enclosing run may take to answer. Without its answer, the inner run fails, so this outlasts a busy host's stall.
 const OUTER_RUN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Default ports and key prefix for Redis.
-const REDIS_PORT: u16 = 6379;
-const SENTINEL_PORT: u16 = 26379;
-const REDIS_PREFIX: &str = "lock:";
-/// Default port for MySQL and MariaDB.
-const MONGODB_PORT: u16 = 27017;
-/// The default database and collection.
-const MONGODB_NAME: &str = "leasehold";
-const MYSQL_PORT: u16 = 3306;
-/// Default port for etcd.
-const ETCD_PORT: u16 = 2379;
-/// Default key prefix for etcd.
-const ETCD_PREFIX: &str = "lock";
-/// Default port and root node for ZooKeeper.
-const ZOOKEEPER_PORT: u16 = 2181;
-const ZOOKEEPER_ROOT: &str = "leasehold";
-/// Default port and schema for PostgreSQL.
-const POSTGRES_PORT: u16 = 5432;
-const POSTGRES_SCHEMA: &str = "public";
 /// Maximum number of enclosing runs in the chain.
 const MAX_LINKS: usize = 16;
 
@@ -195,100 +176,7 @@ pub(crate) fn tokens<'a>(each: impl Iterator<Item = (&'a str, String)>) -> Strin
 
 /// Returns a canonical identity for a store, so that different spellings of the same store compare equal.
 pub(crate) fn store_identity(choice: &StoreChoice) -> String {
-    url_identity(&choice.url).unwrap_or_else(|| choice.to_string())
-}
-
-/// Builds the identity from address, database and prefix, ignoring credentials and connection options.
-/// Returns `None` if the URL cannot be normalized.
-fn url_identity(url: &StoreUrl) -> Option<String> {
-    // Destructure fully, so that a new URL field has to be considered here.
-    let StoreUrl { scheme, user, password: _, hosts, path, options } = url;
-    let socket = *scheme == Scheme::RedisUnix;
-    let quorum = matches!(scheme, Scheme::RedlockRedis | Scheme::RedlockRediss);
-    let cluster = matches!(scheme, Scheme::RedisCluster | Scheme::RedissCluster);
-    let sentinel = matches!(scheme, Scheme::RedisSentinel | Scheme::RedissSentinel);
-    // Host order is irrelevant.
-    let members = |kind: &str, port: u16, default_path: &str| {
-        let mut all: Vec<_> =
-            hosts.iter().map(|at| format!("{}:{}", at.host, at.port.unwrap_or(port))).collect();
-        all.sort_unstable();
-        let prefix_path =
-            Some(path.trim_matches('/')).filter(|path| !path.is_empty()).unwrap_or(default_path);
-        format!("{kind}:{}/{prefix_path}", all.join(","))
-    };
-    match scheme {
-        Scheme::Sqlite => {
-            let path = std::fs::canonicalize(path).ok()?;
-            return Some(format!("sqlite:{}", path.display()));
-        }
-        Scheme::Etcd | Scheme::Etcds => return Some(members("etcd", ETCD_PORT, ETCD_PREFIX)),
-        Scheme::Postgres => {
-            // The database name defaults to the user name.
-            let schema = options.get("schema").map_or(POSTGRES_SCHEMA, |schema| schema);
-            let database = members("postgres", POSTGRES_PORT, user.as_deref().unwrap_or(""));
-            return Some(format!("{database}/{schema}"));
-        }
-        Scheme::Zookeeper | Scheme::Zookeepers => {
-            return Some(members("zookeeper", ZOOKEEPER_PORT, ZOOKEEPER_ROOT));
-        }
-        Scheme::Mongodb | Scheme::MongodbSrv => {
-            let collection = options.get("collection").map_or(MONGODB_NAME, |name| name);
-            return Some(format!("{}/{collection}", members(scheme.as_str(), MONGODB_PORT, MONGODB_NAME)));
-        }
-        Scheme::Kubernetes => {
-            let file = options.get("kubeconfig").map_or("", |value| value);
-            let context = options.get("context").map_or("", |value| value);
-            return Some(format!("kubernetes:{}/{file}/{context}", hosts.first()?.host));
-        }
-        // With a socket, the host does not identify the server.
-        Scheme::Mysql | Scheme::Mariadb if !options.contains_key("socket") => {
-            return Some(members("mysql", MYSQL_PORT, ""));
-        }
-        Scheme::Redis
-        | Scheme::Rediss
-        | Scheme::RedisUnix
-        | Scheme::RedlockRedis
-        | Scheme::RedlockRediss
-        | Scheme::RedisCluster
-        | Scheme::RedissCluster
-        | Scheme::RedisSentinel
-        | Scheme::RedissSentinel
-        | Scheme::Valkey
-        | Scheme::Valkeys
-        | Scheme::Tair
-        | Scheme::Tairs => {}
-        _ => return None,
-    }
-    // A Sentinel URL's path starts with the master name.
-    let (master, path) =
-        if sentinel { path.split_once('/').unwrap_or((path, "")) } else { ("", path.as_str()) };
-    let database = || if path.is_empty() { Some(0) } else { path.parse::<u16>().ok() };
-    let address = |host: &str, port: Option<u16>| format!("{host}:{}", port.unwrap_or(REDIS_PORT));
-    let (server, database) = match &hosts[..] {
-        // Host order is irrelevant: each Redlock node has one vote, and each cluster node knows the others.
-        all if quorum || cluster => {
-            let mut all: Vec<_> = all.iter().map(|at| address(&at.host, at.port)).collect();
-            all.sort_unstable();
-            (all.join(","), database()?)
-        }
-        all if sentinel => {
-            let address = |host: &str, port: Option<u16>| format!("{host}:{}", port.unwrap_or(SENTINEL_PORT));
-            let mut all: Vec<_> = all.iter().map(|at| address(&at.host, at.port)).collect();
-            all.sort_unstable();
-            (format!("{} {master}", all.join(",")), database()?)
-        }
-        [] if socket => {
-            let database = options.get("db").map_or(Some(0), |number| number.parse().ok())?;
-            (std::fs::canonicalize(path).ok()?.display().to_string(), database)
-        }
-        [at] => (address(&at.host, at.port), database()?),
-        _ => return None,
-    };
-    // Both of Redisson's layouts use the same keys.
-    let (kind, prefix) =
-        if options.contains_key("layout") { ("redisson", "") } else { ("redis", REDIS_PREFIX) };
-    let prefix = options.get("prefix").map_or(prefix, String::as_str);
-    Some(format!("{kind} {server} {database} {prefix}"))
+    leasehold::store_identity(&choice.url).unwrap_or_else(|| choice.to_string())
 }
 
 /// Appends a lease to the chain, for a child's environment.
@@ -323,48 +211,6 @@ fn parse(text: &str) -> Vec<Link> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn equivalent_urls_have_the_same_identity() {
-        let store_identity = |text: &str| url_identity(&text.parse().unwrap());
-        let plain = store_identity("redis://cache");
-        assert!(plain.is_some());
-        for same in [
-            "redis://cache:6379/0",
-            "valkey://me:pw@cache?timeout=2s",
-            "rediss://cache:6379?prefix=lock:&min_replicas=1",
-        ] {
-            assert_eq!(store_identity(same), plain, "{same}");
-        }
-        for other in ["redis://cache:6380", "redis://cache/1", "redis://other", "redis://cache?prefix=app:"] {
-            assert_ne!(store_identity(other), plain, "{other}");
-        }
-        let redisson = store_identity("redis://cache?layout=redisson");
-        assert_eq!(store_identity("redis://cache?layout=redisson-fenced&prefix="), redisson);
-        assert!(redisson != plain && redisson != store_identity("redis://cache?prefix="));
-        assert_eq!(store_identity("memory:"), None);
-        let etcd = store_identity("etcd://a,b,c:2379/app");
-        assert_eq!(store_identity("etcds://c,b,a/app/?ca=/x"), etcd);
-        assert!(etcd.is_some() && store_identity("etcd://a,b,c") != etcd);
-        assert_eq!(store_identity("etcd://a/lock?timeout=2s"), store_identity("etcd://a"));
-        assert_eq!(store_identity("zookeeper://b,a:2181/leasehold"), store_identity("zookeeper://a,b"));
-        let database = store_identity("mysql://me@a/app?timeout=2s");
-        assert_eq!(store_identity("mariadb://you:pw@a:3306/app"), database);
-        assert!(database.is_some() && store_identity("mysql://me@a/other") != database);
-        let quorum = store_identity("redlock+redis://a,b,c?node_timeout=1s");
-        assert_eq!(store_identity("redlock+rediss://c:6379,a,b/0"), quorum);
-        assert!(quorum.is_some() && store_identity("redlock+redis://a,b,d") != quorum);
-        let cluster = store_identity("redis+cluster://a,b?timeout=1s");
-        assert_eq!(store_identity("rediss+cluster://b:6379,a/0"), cluster);
-        assert!(cluster.is_some() && store_identity("redis+cluster://a,c") != cluster);
-        let sentinel = store_identity("redis+sentinel://a,b/main?min_replicas=1");
-        assert_eq!(store_identity("rediss+sentinel://b:26379,a/main/0"), sentinel);
-        for other in
-            ["redis+sentinel://a,b/other", "redis+sentinel://a,b/main/1", "redis+sentinel://a,c/main"]
-        {
-            assert!(store_identity(other).is_some() && store_identity(other) != sentinel, "{other}");
-        }
-    }
 
     #[test]
     fn chain_round_trips_and_rejects_invalid_links() {

@@ -125,6 +125,45 @@ pub(crate) fn open(
     }
 }
 
+/// Returns a text that is equal for different spellings of the same store. It ignores credentials and connection options.
+/// Does not connect.
+///
+/// Returns `None` if the URL does not identify a store, or this build lacks that store.
+#[must_use]
+pub fn store_identity(url: &StoreUrl) -> Option<String> {
+    match url.scheme {
+        #[cfg(feature = "sqlite")]
+        Scheme::Sqlite => leasehold_sqlite::store_identity(url),
+        #[cfg(feature = "redis")]
+        Scheme::Redis
+        | Scheme::Rediss
+        | Scheme::RedisUnix
+        | Scheme::Valkey
+        | Scheme::Valkeys
+        | Scheme::Tair
+        | Scheme::Tairs
+        | Scheme::RedisSentinel
+        | Scheme::RedissSentinel
+        | Scheme::RedisCluster
+        | Scheme::RedissCluster
+        | Scheme::RedlockRedis
+        | Scheme::RedlockRediss => leasehold_redis::store_identity(url),
+        #[cfg(feature = "etcd")]
+        Scheme::Etcd | Scheme::Etcds => Some(leasehold_etcd::store_identity(url)),
+        #[cfg(feature = "mysql")]
+        Scheme::Mysql | Scheme::Mariadb => leasehold_mysql::store_identity(url),
+        #[cfg(feature = "zookeeper")]
+        Scheme::Zookeeper | Scheme::Zookeepers => Some(leasehold_zookeeper::store_identity(url)),
+        #[cfg(feature = "postgres")]
+        Scheme::Postgres => Some(leasehold_postgres::store_identity(url)),
+        #[cfg(feature = "kubernetes-base")]
+        Scheme::Kubernetes => leasehold_kubernetes::store_identity(url),
+        #[cfg(feature = "mongodb-base")]
+        Scheme::Mongodb | Scheme::MongodbSrv => Some(leasehold_mongodb::store_identity(url)),
+        _ => None,
+    }
+}
+
 /// Returns the text that the store puts before each lock name, although `url` does not show it.
 #[cfg_attr(not(feature = "redis"), expect(unused_variables, reason = "only Redis has such a prefix"))]
 pub(crate) fn implied_key_prefix(url: &StoreUrl) -> Option<&'static str> {

@@ -10,6 +10,8 @@ mod pins;
 mod quorum;
 mod sim;
 mod store_errors;
+#[cfg(all(unix, feature = "sqlite"))]
+mod store_identity;
 mod strict;
 mod support;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::{Lookup, Patience, TlsClient, TlsOptions};
+use leasehold_core::store_support::{Lookup, Patience, TlsClient, TlsOptions, identity};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// The default key prefix.
@@ -76,6 +76,12 @@ fn prefix(path: &str) -> Result<String, UrlError> {
         ));
     }
     Ok(format!("{}/", path.strip_suffix('/').unwrap_or(path)))
+}
+
+/// Returns the [identity](leasehold_core::store_support::identity) of the store at `url`.
+#[must_use]
+pub fn store_identity(url: &StoreUrl) -> String {
+    identity::hosts_and_path("etcd", url, DEFAULT_PORT, DEFAULT_PREFIX.trim_end_matches('/'))
 }
 
 #[cfg(test)]

@@ -50,4 +50,5 @@ mod state;
 mod store;
 mod watch;
 
+pub use config::store_identity;
 pub use store::EtcdStore;

@@ -176,6 +176,15 @@ pub(crate) fn is_label(text: &str) -> bool {
     !text.is_empty() && text.chars().all(is_allowed) && !text.starts_with('-') && !text.ends_with('-')
 }
 
+/// Returns the [identity](leasehold_core::store_support::identity) of the store at `url`, if that names a namespace.
+#[must_use]
+pub fn store_identity(url: &StoreUrl) -> Option<String> {
+    let namespace = &url.hosts.first()?.host;
+    let file = url.options.get("kubeconfig").map_or("", String::as_str);
+    let context = url.options.get("context").map_or("", String::as_str);
+    Some(format!("kubernetes:{namespace}/{file}/{context}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -19,6 +19,7 @@ mod store;
 
 use std::sync::Arc;
 
+pub use config::store_identity;
 use leasehold_adapter::Adapter;
 use leasehold_core::store_support::{Lookup, PROCESS_VARIABLES};
 use leasehold_core::{Clock, Result, Store, StoreUrl};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use leasehold_adapter::{Profile, Timing};
 use leasehold_core::store_support::{
-    Lookup, RotatedFile, SystemCas, TlsClient, TlsOptions, Verify, check_unix_socket,
+    Lookup, RotatedFile, SystemCas, TlsClient, TlsOptions, Verify, check_unix_socket, identity,
 };
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use mongodb::options::ConnectionString;
@@ -214,6 +214,14 @@ fn check_names(database: &str, collection: &str) -> Result<(), UrlError> {
 
 fn encode(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}
+
+/// Returns the [identity](leasehold_core::store_support::identity) of the store at `url`.
+#[must_use]
+pub fn store_identity(url: &StoreUrl) -> String {
+    let collection = url.options.get("collection").map_or(DEFAULT_NAME, String::as_str);
+    let database = identity::hosts_and_path(url.scheme.as_str(), url, DEFAULT_PORT, DEFAULT_NAME);
+    format!("{database}/{collection}")
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ mod tls;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::{Lookup, check_unix_socket};
+use leasehold_core::store_support::{Lookup, check_unix_socket, identity};
 use leasehold_core::{Check, Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use leasehold_sql::{Result, aliased, connect_timeout, few_connections, shares_shedlock};
 use sqlx::ConnectOptions;
@@ -119,6 +119,16 @@ impl Settings {
             |name: &str| name.starts_with('/') || name.starts_with("127.") || name.starts_with("[::1]");
         self.servers.iter().all(|server| is_local(&server.name) || server.name.starts_with("localhost:"))
     }
+}
+
+/// Returns the [identity](leasehold_core::store_support::identity) of the store at `url`, or `None` with a socket,
+/// because the host then does not identify the server.
+#[must_use]
+pub fn store_identity(url: &StoreUrl) -> Option<String> {
+    if url.options.contains_key("socket") {
+        return None;
+    }
+    Some(identity::hosts_and_path("mysql", url, DEFAULT_PORT, ""))
 }
 
 #[cfg(test)]

@@ -39,6 +39,7 @@ mod error;
 
 use std::sync::Arc;
 
+pub use config::store_identity;
 pub use database::MySql;
 use leasehold_core::store_support::Lookup;
 use leasehold_core::{Clock, Result, Store, StoreUrl};

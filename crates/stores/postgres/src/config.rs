@@ -7,7 +7,7 @@ pub(crate) mod tls;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use leasehold_core::store_support::{Lookup, SystemCas, check_unix_socket};
+use leasehold_core::store_support::{Lookup, SystemCas, check_unix_socket, identity};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 use leasehold_sql::{Result, aliased, connect_timeout, few_connections, shares_shedlock};
 
@@ -180,6 +180,15 @@ fn quoted(schema: &str) -> Result<String, UrlError> {
         return Ok(format!("\"{schema}\""));
     }
     Err(UrlError::new(format!("invalid schema={schema:?}"), "use a schema name of letters and digits"))
+}
+
+/// Returns the [identity](leasehold_core::store_support::identity) of the store at `url`.
+#[must_use]
+pub fn store_identity(url: &StoreUrl) -> String {
+    let schema = url.options.get("schema").map_or(DEFAULT_SCHEMA, String::as_str);
+    // The database name defaults to the user name.
+    let database = identity::hosts_and_path("postgres", url, DEFAULT_PORT, url.user.as_deref().unwrap_or(""));
+    format!("{database}/{schema}")
 }
 
 #[cfg(test)]

@@ -42,6 +42,7 @@ mod watch;
 
 use std::sync::Arc;
 
+pub use config::store_identity;
 pub use database::Postgres;
 use futures_util::future::BoxFuture;
 use leasehold_core::store_support::Lookup;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::{Lookup, Patience, TlsClient, TlsOptions, check_unix_socket};
+use leasehold_core::store_support::{Lookup, Patience, TlsClient, TlsOptions, check_unix_socket, identity};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// The maximum TTL of a lease.
@@ -337,6 +337,33 @@ pub(crate) fn default_tls() -> Tls {
 pub fn implied_prefix(url: &StoreUrl) -> Option<&'static str> {
     let is_default = !url.options.contains_key("prefix") && !Layout::parse(url).ok()?.is_redisson();
     is_default.then_some(DEFAULT_PREFIX)
+}
+
+/// Returns the [identity](leasehold_core::store_support::identity) of the store at `url`, unless that is invalid.
+#[must_use]
+pub fn store_identity(url: &StoreUrl) -> Option<String> {
+    let StoreUrl { scheme, user: _, password: _, hosts, path, options } = url;
+    let number = |path: &str| if path.is_empty() { Some(0) } else { path.parse::<u16>().ok() };
+    let (server, database) = match scheme {
+        Scheme::RedisUnix if hosts.is_empty() => {
+            let socket = std::fs::canonicalize(path).ok()?.display().to_string();
+            (socket, options.get("db").map_or(Some(0), |text| text.parse().ok())?)
+        }
+        Scheme::RedisSentinel | Scheme::RedissSentinel => {
+            let (master, database) = path.split_once('/').unwrap_or((path, ""));
+            (format!("{} {master}", identity::hosts(url, SENTINEL_PORT)), number(database)?)
+        }
+        Scheme::RedlockRedis | Scheme::RedlockRediss | Scheme::RedisCluster | Scheme::RedissCluster => {
+            (identity::hosts(url, DEFAULT_PORT), number(path)?)
+        }
+        _ if hosts.len() == 1 => (identity::hosts(url, DEFAULT_PORT), number(path)?),
+        _ => return None,
+    };
+    // Both of Redisson's layouts use the same keys.
+    let (kind, prefix) =
+        if options.contains_key("layout") { ("redisson", "") } else { ("redis", DEFAULT_PREFIX) };
+    let prefix = options.get("prefix").map_or(prefix, String::as_str);
+    Some(format!("{kind} {server} {database} {prefix}"))
 }
 
 #[cfg(test)]

@@ -69,6 +69,7 @@ mod watch;
 
 #[doc(hidden)]
 pub use config::implied_prefix;
+pub use config::store_identity;
 pub use conn::dial::{Dial, Transport};
 pub use redlock::{Quorum, QuorumBuilder, RedisNodes};
 pub use store::RedisStore;

@@ -64,6 +64,13 @@ fn find_group(name: &str) -> Result<Group, UrlError> {
     Ok(Group { name: name.to_owned(), gid: sys::find_group(name)? })
 }
 
+/// Returns the [identity](leasehold_core::store_support::identity) of the store at `url`, if its file exists.
+#[must_use]
+pub fn store_identity(url: &StoreUrl) -> Option<String> {
+    let path = std::fs::canonicalize(&url.path).ok()?;
+    Some(format!("sqlite:{}", path.display()))
+}
+
 #[cfg(test)]
 mod tests {
     use leasehold_core::{Code, Result};

@@ -72,5 +72,6 @@ mod store;
 mod sys;
 mod watch;
 
+pub use config::store_identity;
 pub use state::fork::ForkPause;
 pub use store::SqliteStore;

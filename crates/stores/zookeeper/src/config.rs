@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::store_support::{Lookup, Patience, TlsClient, TlsOptions};
+use leasehold_core::store_support::{Lookup, Patience, TlsClient, TlsOptions, identity};
 use leasehold_core::{Endpoint, Scheme, Secret, StoreUrl, UrlError};
 
 /// ZooKeeper's default `tickTime`.
@@ -129,6 +129,12 @@ fn root(path: &str) -> Result<String, UrlError> {
         return Err(UrlError::new(format!("invalid root path {path:?}"), help));
     }
     Ok(format!("/{path}"))
+}
+
+/// Returns the [identity](leasehold_core::store_support::identity) of the store at `url`.
+#[must_use]
+pub fn store_identity(url: &StoreUrl) -> String {
+    identity::hosts_and_path("zookeeper", url, DEFAULT_PORT, DEFAULT_ROOT)
 }
 
 #[cfg(test)]

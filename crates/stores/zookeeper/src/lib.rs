@@ -48,4 +48,5 @@ mod state;
 mod store;
 mod watch;
 
+pub use config::store_identity;
 pub use store::ZooKeeperStore;
