@@ -16,7 +16,6 @@ use mongodb::{Client, Collection};
 
 use self::dialer::{Dialer, Session};
 use self::heartbeats::Heartbeats;
-pub(crate) use self::heartbeats::Router;
 pub(crate) use self::slow_start::SlowStart;
 use crate::config::{Members, Settings};
 use crate::error::{classify, is_timeout};
@@ -100,8 +99,8 @@ impl Server {
         self.hello.get_str("msg").is_ok_and(|kind| kind == "isdbgrid")
     }
 
-    /// Returns the routers that respond within `window` of the first, and the number of all, unless they are hidden.
-    pub(crate) async fn routers(&self, window: Duration) -> Option<(Vec<Router>, usize)> {
+    /// Returns how many routers respond within `window` of the first, and the number of all, unless they are hidden.
+    pub(crate) async fn routers(&self, window: Duration) -> Option<(usize, usize)> {
         self.dialer.routers(window).await
     }
 

@@ -22,7 +22,6 @@ use self::encode::encode_batch;
 use self::guard::{GUARD, TRIPPED, commit_index, guarded, is_guard};
 use self::role::Role;
 use crate::config::{Server, Settings};
-use crate::dialect::WAKE_PREFIX;
 use crate::error::{INTERRUPTED, LOCK_WAIT_TIMEOUT, classify, is_outage, number, row_lock, table_lock};
 
 /// Sets `sql_mode` first, so that statements behave the same under any server default.
@@ -297,11 +296,9 @@ impl Connection for MySqlLink {
             return Box::pin(self.run_first(batch)).await;
         }
         let all = if self.has_guard { guarded(batch) } else { batch.iter().collect() };
-        // The connection to kill may be gone or belong to another user. The earlier statements are committed by then.
-        let is_wake_up = |index: usize, _| all.get(index).is_some_and(|it| it.text.starts_with(WAKE_PREFIX));
         let mut results = Vec::with_capacity(all.len());
         let sent = Clock::system().now();
-        let Err(error) = self.run_tolerating(&all, is_wake_up, &mut results).await else {
+        let Err(error) = self.execute(&all, &mut results).await else {
             let own = all.iter().zip(results).filter(|(statement, _)| !is_guard(statement));
             return Ok(own.map(|(_, rows)| rows).collect());
         };
@@ -331,7 +328,7 @@ impl Connection for MySqlLink {
     }
 
     fn lock_name(&self, name: &str) -> String {
-        // Lock names have at most 64 characters. Version 0.1.0 calls the server's SHA1(), which MySQL 9.6 has dropped.
+        // Lock names have at most 64 characters. MySQL 9.6 has no SHA1(), so the client computes it.
         sha1_smol::Sha1::from(name).digest().to_string()
     }
 

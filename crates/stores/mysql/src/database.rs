@@ -34,7 +34,6 @@ impl Database for MySql {
     type Connection = MySqlLink;
 
     const DIALECT: Dialect = DIALECT;
-    const HAS_LISTENER: bool = false;
     const SINGLE_SHORTCUTS: Option<SingleShortcuts> = Some(SHORTCUTS);
     const GATE: Option<GateSql> = Some(GATE);
     const SLOW_LINK: &'static [&'static str] = &["SET SESSION wait_timeout = 3"];

@@ -7,10 +7,6 @@ pub(crate) const TABLES: &str = "leasehold_";
 
 /// The statement that ends a transaction.
 pub(crate) const COMMIT: &str = "COMMIT";
-/// The prefix that identifies a wake-up statement.
-pub(crate) const WAKE_PREFIX: &str = "KILL ";
-/// Wakes the listener of a client up to version 0.1.2, by killing the idle connection that holds its named lock.
-const WAKE_LISTENER: &str = "KILL CONNECTION IS_USED_LOCK(CONCAT('lh:', ?))";
 
 /// A named lock. Those are server-wide, and their names are short. The sum overflows if the wait times out, which ends the
 /// batch.
@@ -49,10 +45,9 @@ pub(crate) const SHORTCUTS: SingleShortcuts = SingleShortcuts {
                                     held_since = token, renewed = token, until_at = token + ?, run = ?, renewals = 0,
                                     tenure = 1, ear = ?
                 WHERE name = ? AND id = ? AND ROW_COUNT() > 0 ORDER BY place LIMIT 1",
-    // An entry that names a listener belongs to an older client, which expects a notification.
     note_release: "UPDATE {t}name SET version = version + 1, used = {now}
                    WHERE name = ? AND used <= {now}
-                     AND (SELECT COUNT(c.ear) = 0 AND MAX(c.id = ? AND c.token IS NOT NULL AND c.until_at > {now})
+                     AND (SELECT MAX(c.id = ? AND c.token IS NOT NULL AND c.until_at > {now})
                                  AND (COUNT(*) = 1 OR MIN(c.take = {exclusive}))
                           FROM {t}claim c WHERE c.name = ?)",
     delete_lease: "DELETE FROM {t}claim WHERE name = ? AND id = ? AND ROW_COUNT() > 0 ORDER BY place LIMIT 1",
@@ -87,8 +82,7 @@ pub(crate) const DIALECT: Dialect = Dialect {
     anew: "ON DUPLICATE KEY UPDATE made_by = VALUES(made_by), body = VALUES(body), made = VALUES(made), \
            until_at = VALUES(until_at)",
     number: "SELECT LAST_INSERT_ID()",
-    say: "INSERT INTO {t}mail (ear, word, made) VALUES (?, ?, {now})",
-    ring: Some(WAKE_LISTENER),
+    say: None,
     bare: (&["DO GET_LOCK(?, 0)", "DO RELEASE_LOCK(?)"], "GET_LOCK and RELEASE_LOCK"),
     // Changing a table waits for the transactions that use it.
     build: &["DO GET_LOCK(?, 10)", "SET SESSION lock_wait_timeout = 5"],

@@ -26,7 +26,7 @@ CREATE TABLE IF NOT EXISTS {t}claim (
     name        VARBINARY(512) NOT NULL,
     place       BIGINT NOT NULL, -- position in the queue
     id          BINARY(16) NOT NULL, -- secret: it is enough to release the claim
-    ear         VARBINARY(32), -- id of the listener to notify
+    ear         VARBINARY(32), -- unused: waiters poll
     host        TEXT NOT NULL,
     login       TEXT NOT NULL,
     pid         BIGINT NOT NULL,
@@ -85,16 +85,6 @@ CREATE TABLE IF NOT EXISTS {t}record (
     made    BIGINT NOT NULL,
     PRIMARY KEY (id),
     KEY name (name, id)
-) ENGINE=InnoDB ROW_FORMAT=DYNAMIC DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin;
-
--- Notifications. Each stays until its listener (ear) has read its payload (word).
-CREATE TABLE IF NOT EXISTS {t}mail (
-    ear  VARBINARY(32) NOT NULL,
-    id   BIGINT NOT NULL AUTO_INCREMENT,
-    word VARBINARY(64) NOT NULL,
-    made BIGINT NOT NULL,
-    PRIMARY KEY (ear, id),
-    KEY id (id)
 ) ENGINE=InnoDB ROW_FORMAT=DYNAMIC DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin;
 
 -- A readable view of holders, waiters and cooldowns.

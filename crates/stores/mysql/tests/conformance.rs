@@ -17,7 +17,7 @@ use leasehold_testbed::servers::{Server, require};
 /// Started by the first case that needs it. `main` stops it, because statics are never dropped.
 type Shared = Arc<Mutex<Option<Server>>>;
 
-const TABLES: [&str; 6] = ["claim", "ended", "mark", "record", "mail", "name"];
+const TABLES: [&str; 5] = ["claim", "ended", "mark", "record", "name"];
 
 fn main() -> ExitCode {
     let mariadb = Shared::default();

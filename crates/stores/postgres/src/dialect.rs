@@ -83,8 +83,7 @@ pub(crate) const DIALECT: Dialect = Dialect {
     // Not lastval(), which needs a privilege on the sequence. Record inserts are serialized, so the highest
     // id is ours.
     number: "SELECT max(id) FROM {t}record",
-    say: "SELECT pg_notify('leasehold_' || ?, ?)::text",
-    ring: None,
+    say: Some("SELECT pg_notify('leasehold_' || ?, ?)::text"),
     bare: (
         &["SELECT pg_advisory_lock(hashtext(?))::text", "SELECT pg_advisory_unlock(hashtext(?))::int::bigint"],
         "pg_advisory_lock and pg_advisory_unlock",

@@ -148,7 +148,7 @@ impl<D: Database> Client<D> {
         conn: &mut PooledConnection<'_, D>,
         writes: Vec<Statement>,
     ) -> Result<Vec<Vec<Row>>> {
-        run_commit(conn, &self.with_commit(writes, Vec::new())).await
+        run_commit(conn, &self.with_commit(writes)).await
     }
 
     /// Runs statements that are safe to repeat in one transaction, with retries.
@@ -156,7 +156,7 @@ impl<D: Database> Client<D> {
         if statements.is_empty() {
             return Ok(());
         }
-        let batch = self.with_commit(self.begin().into_iter().chain(statements).collect(), Vec::new());
+        let batch = self.with_commit(self.begin().into_iter().chain(statements).collect());
         let attempt = || async {
             let mut conn = self.pool.checkout(Priority::Normal).await?;
             conn.run(&batch).await?;
@@ -166,22 +166,9 @@ impl<D: Database> Client<D> {
         self.retry(attempt).await
     }
 
-    /// Appends the commit, and the wake-ups for databases that do not deliver notifications by themselves.
-    pub(crate) fn with_commit(
-        &self,
-        mut writes: Vec<Statement>,
-        mut listener_ids: Vec<Arc<str>>,
-    ) -> Vec<Statement> {
+    /// Appends the commit.
+    pub(crate) fn with_commit(&self, mut writes: Vec<Statement>) -> Vec<Statement> {
         writes.extend(self.queries.commit.iter().map(|text| Statement::new(text, Vec::new())));
-        if let Some(ring) = &self.queries.wake {
-            listener_ids.sort_unstable();
-            listener_ids.dedup();
-            writes.extend(
-                listener_ids
-                    .into_iter()
-                    .map(|listener_id| Statement::new(ring, vec![(&*listener_id).into()])),
-            );
-        }
         writes
     }
 

@@ -131,7 +131,7 @@ impl<D: Database> Store for SqlStore<D> {
             shares: LockModeSupport::Any,
             queueing: Queueing::OnRequest,
             expiry: Expiry::PerClaim,
-            wake: if D::HAS_LISTENER { Wake::Push } else { Wake::Poll },
+            wake: if D::DIALECT.has_notifications() { Wake::Push } else { Wake::Poll },
             closing: true,
             together: true,
             reshaping: true,

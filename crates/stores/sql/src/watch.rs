@@ -52,7 +52,7 @@ impl<D: Database> Watcher<D> {
 
     /// Returns the listener id that this client's claims name, unless they poll.
     pub(crate) fn address(&self) -> Option<&str> {
-        D::HAS_LISTENER.then_some(&*self.listener_id)
+        D::DIALECT.has_notifications().then_some(&*self.listener_id)
     }
 
     fn is_delivering(&self) -> bool {
@@ -100,7 +100,7 @@ impl<D: Database> Watcher<D> {
     /// Reads a queue. Cancelling a query closes its connection, so a client lets it finish if it has only one
     /// or always polls.
     async fn poll(&self, name: &LockName) -> Result<(Loaded, bool)> {
-        if D::HAS_LISTENER && !self.client.pool.has_few_connections() {
+        if D::DIALECT.has_notifications() && !self.client.pool.has_few_connections() {
             return read_queue(&self.client, name).await;
         }
         let client = self.client.clone();
@@ -113,7 +113,7 @@ impl<D: Database> Watcher<D> {
     fn poll_interval(&self, loaded: &Loaded, watch: Watch) -> Duration {
         let pool = &self.client.pool;
         match watch {
-            Watch::Turn(id) if !D::HAS_LISTENER => {
+            Watch::Turn(id) if !D::DIALECT.has_notifications() => {
                 polling::by_expected_turn(loaded, id, pool.pace.round_trip())
             }
             Watch::Turn(id) => polling::by_position(loaded, id, pool.has_few_connections()),
@@ -133,7 +133,7 @@ impl<D: Database> Watcher<D> {
             // An observer is not in the queue, so it gets no notifications.
             Watch::Any(_) => (None, None),
         };
-        if D::HAS_LISTENER && subscription.is_some() {
+        if D::DIALECT.has_notifications() && subscription.is_some() {
             self.start_listener();
         }
         loop {

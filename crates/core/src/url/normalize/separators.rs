@@ -1,7 +1,7 @@
 //! Finds an option that a wrong separator has left inside another part of the URL, as in `w=majority;ssl=true`.
 //!
-//! Such a URL is refused rather than split. Earlier versions did not apply the inner option, so applying it could move
-//! some clients' locks to another place.
+//! Such a URL is refused rather than split. A wrong guess at what it means could put the locks in another place than
+//! other clients use.
 
 use super::ignored;
 use crate::url::{Scheme, UrlError, invalid};

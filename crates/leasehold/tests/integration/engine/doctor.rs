@@ -2,10 +2,9 @@
 
 use leasehold::config::DEFAULT_TTL;
 use leasehold::sim::InjectedFault;
-use leasehold::{Health, LockName, MarkerKind, Op, Store};
+use leasehold::{Health, LockName, MarkerKind, Op};
 
 use crate::support::ledger::client_with_ledger_faults;
-use crate::support::paused;
 
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn a_broken_feature_is_reported_and_nothing_is_left() {

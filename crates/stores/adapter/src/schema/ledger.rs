@@ -16,7 +16,7 @@ pub(crate) struct StoredMarker {
     text: String,
     created: u64,
     until: u64,
-    /// `created` by its writer's own clock, if that differs. Released versions ignore it, and drop it when they write.
+    /// `created` by its writer's own clock, if that differs. A stored document may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     own_created: Option<u64>,
     /// How much longer the marker lasts for this reader.

@@ -25,7 +25,7 @@ pub(crate) struct Lock {
     cooldown: Option<Cooldown>,
     spent: Vec<(String, u64)>,
     /// When the holder was granted or last renewed, by the clock of the client that did so. It is only stored if clients end
-    /// leases. Released versions ignore it, and drop it when they write.
+    /// leases. A stored document may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) own_renewed: Option<u64>,
     /// When the cooldown ends, by the clock of the client that started it. The same applies.

@@ -164,7 +164,7 @@ async fn a_client_that_is_far_ahead_prolongs_only_the_marker_of_finished_work() 
     assert_eq!(reader.marks(MarkerKind::Once, &name()).await.unwrap().len(), 1);
 }
 
-/// Released versions write no such time.
+/// A stored document may lack that time.
 #[tokio::test(start_paused = true)]
 async fn a_lease_without_its_holders_own_time_still_ends_by_the_clocks() {
     let database = Flawed::new(Timing::CoarseClock);

@@ -2,7 +2,7 @@
 //!
 //! A key's lease gives its age without any clock, but every new leader restarts all leases. So a second key
 //! under the same lease holds the writer's wall time and the Raft term. Wall time is used only once the term
-//! has changed. It is a separate key because version 0.1.0 ignores a value with an extra field.
+//! has changed.
 
 use std::collections::HashMap;
 use std::time::Duration;

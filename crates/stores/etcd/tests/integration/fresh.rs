@@ -118,7 +118,7 @@ async fn renewal_and_persist_move_a_key_to_the_lease_that_names_it() {
     store.persist(&claims[2]).await.unwrap();
     revoke(&server, shared);
     for (claim, token) in claims.iter().zip(&tokens).take(3) {
-        // Version 0.1.0 renews the lease that the key is named after.
+        // The key is named after its lease.
         let name = claim.name.as_str();
         let queue = format!("lock/{}/", claim.name);
         assert_eq!(keys_from(&server, &queue).unwrap(), [format!("{queue}{:x}", lease_of(&server, name))]);

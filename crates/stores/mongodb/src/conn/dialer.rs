@@ -9,7 +9,7 @@ use mongodb::bson::{Document, doc};
 use mongodb::options::{ClientOptions, Tls};
 use tokio::time::timeout;
 
-use super::heartbeats::{Heartbeats, Router};
+use super::heartbeats::Heartbeats;
 use super::tls;
 use crate::config::Settings;
 use crate::error::{UNKNOWN_ISSUER, classify};
@@ -44,7 +44,7 @@ impl Dialer {
 
     pub(super) async fn connect(&mut self) -> Result<Session> {
         match self.log_in().await {
-            // Earlier versions trust only Mozilla's CAs, which a system may lack.
+            // Mozilla's CAs are trusted too, and a system may lack them.
             Err(failure) if self.trusts_system && failure.message().contains(UNKNOWN_ISSUER) => {
                 self.trusts_system = false;
                 self.log_in().await
@@ -53,14 +53,14 @@ impl Dialer {
         }
     }
 
-    /// Returns the routers that respond within `window` of the first, and the number of all. A load balancer has no monitors.
-    pub(super) async fn routers(&self, window: Duration) -> Option<(Vec<Router>, usize)> {
+    /// Returns how many routers respond within `window` of the first, and the number of all. A load balancer has no monitors.
+    pub(super) async fn routers(&self, window: Duration) -> Option<(usize, usize)> {
         if self.options.load_balanced == Some(true) {
             return None;
         }
         let (_client, heartbeats) = self.start(self.options.clone()).ok()?;
         let routers = self.unless_unusable(&heartbeats, heartbeats.routers(window)).await.ok()?;
-        Some((routers, self.options.hosts.len()))
+        Some((routers.len(), self.options.hosts.len()))
     }
 
     async fn log_in(&self) -> Result<Session> {
@@ -89,7 +89,7 @@ impl Dialer {
         let index = (getrandom::u32().unwrap_or_default() as usize).checked_rem(routers.len());
         Ok(index.map(|index| {
             let mut options = self.options.clone();
-            options.hosts = vec![routers[index].address.clone()];
+            options.hosts = vec![routers[index].clone()];
             options.direct_connection = Some(true);
             options
         }))

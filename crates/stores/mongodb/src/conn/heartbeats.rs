@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_adapter::Failure;
-use leasehold_core::{Clock, Code, StoreErrorKind};
+use leasehold_core::{Code, StoreErrorKind};
 use mongodb::ServerType;
 use mongodb::bson::Document;
 use mongodb::event::EventHandler;
@@ -18,20 +18,12 @@ use tokio::sync::watch;
 use crate::config::{Settings, takes_writes};
 use crate::error;
 
-/// A router of a sharded cluster, at its last response.
-#[derive(Debug, Clone)]
-pub(crate) struct Router {
-    pub(crate) address: ServerAddress,
-    /// How far its clock was ahead of this host's, in microseconds.
-    pub(crate) offset: i128,
-    pub(crate) round_trip: Duration,
-}
-
 #[derive(Debug, Clone)]
 enum Seen {
     /// The server is usable, and its replica set has this many members.
     Members(usize),
-    Router(Router),
+    /// A router of a sharded cluster.
+    Router,
     Unusable {
         failure: Failure,
         is_outage: bool,
@@ -67,8 +59,11 @@ impl Heartbeats {
                     if let Some(handshake) = handshake.as_ref().filter(|_| is_greeting_of_primary(&event)) {
                         handshake.record(event.duration);
                     }
-                    let router = router(&event).filter(|_| set.is_none());
-                    let seen = router.map_or_else(|| judge(&event.reply, set.as_deref()), Seen::Router);
+                    let seen = if set.is_none() && is_router(&event.reply) {
+                        Seen::Router
+                    } else {
+                        judge(&event.reply, set.as_deref())
+                    };
                     (event.server_address, seen)
                 }
                 SdamEvent::ServerHeartbeatFailed(event) => {
@@ -93,7 +88,7 @@ impl Heartbeats {
         let failure = |state: &State| {
             let failures = state.servers.values().map(|seen| match seen {
                 Seen::Unusable { failure, is_outage } => Some((failure.clone(), *is_outage)),
-                Seen::Members(_) | Seen::Router(_) => None,
+                Seen::Members(_) | Seen::Router => None,
             });
             let failures = failures.collect::<Option<Vec<_>>>().filter(|_| self.has_all_seeds(state))?;
             failures.into_iter().min_by_key(|(_, is_outage)| *is_outage)
@@ -107,9 +102,9 @@ impl Heartbeats {
     }
 
     /// Waits for a usable server. If that is a router, returns it with the others that respond within `window`.
-    pub(super) async fn routers(&self, window: Duration) -> Vec<Router> {
+    pub(super) async fn routers(&self, window: Duration) -> Vec<ServerAddress> {
         let is_router = |seen: &Seen| match seen {
-            Seen::Router(_) => Some(true),
+            Seen::Router => Some(true),
             Seen::Members(_) => Some(false),
             Seen::Unusable { .. } => None,
         };
@@ -118,11 +113,8 @@ impl Heartbeats {
         }
         _ = tokio::time::timeout(window, self.until(|state| self.has_all_seeds(state).then_some(()))).await;
         let state = self.state.borrow();
-        let routers = state.servers.values().filter_map(|seen| match seen {
-            Seen::Router(router) => Some(router.clone()),
-            Seen::Members(_) | Seen::Unusable { .. } => None,
-        });
-        routers.collect()
+        let routers = state.servers.iter().filter(|(_, seen)| matches!(seen, Seen::Router));
+        routers.map(|(address, _)| address.clone()).collect()
     }
 
     /// Returns whether the server is the only member of its replica set.
@@ -152,11 +144,8 @@ fn is_greeting_of_primary(event: &ServerHeartbeatSucceededEvent) -> bool {
     !event.awaited && takes_writes(&event.reply)
 }
 
-fn router(event: &ServerHeartbeatSucceededEvent) -> Option<Router> {
-    event.reply.get_str("msg").ok().filter(|kind| *kind == "isdbgrid")?;
-    let millis = event.reply.get_datetime("localTime").ok()?.timestamp_millis();
-    let offset = i128::from(millis) * 1000 - i128::from(Clock::system().wall_micros());
-    Some(Router { address: event.server_address.clone(), offset, round_trip: event.duration })
+fn is_router(reply: &Document) -> bool {
+    reply.get_str("msg").is_ok_and(|kind| kind == "isdbgrid")
 }
 
 fn no_primary(topology: &TopologyDescription) -> Option<Failure> {

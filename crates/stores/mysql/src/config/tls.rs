@@ -104,7 +104,7 @@ pub(super) fn configure(
     Ok((TlsClient::new(files)?, options.enable_cleartext_plugin(sends_cleartext(url, mode)?), warning))
 }
 
-/// Warns if the vendor's client would refuse a server that `mode` and the CA file accept. Released versions document
+/// Warns if the vendor's client would refuse a server that `mode` and the CA file accept. The manual says
 /// that these settings connect.
 fn warning(url: &StoreUrl, mode: Mode, ca: Option<&str>) -> Option<Check> {
     let is_explicit = url.options.contains_key("tls_verify");

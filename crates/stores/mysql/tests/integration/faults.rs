@@ -325,7 +325,7 @@ async fn dropped_tables_are_created_again_and_tokens_still_rise(flavor: Flavor) 
     let store = open_with_long_timeout(&server);
     let first = claim("job");
     let token = granted(&store, &first).await;
-    let tables = "leasehold_layout, leasehold_name, leasehold_claim, leasehold_ended, leasehold_mark, leasehold_record, leasehold_mail";
+    let tables = "leasehold_layout, leasehold_name, leasehold_claim, leasehold_ended, leasehold_mark, leasehold_record";
     query(&server, &format!("DROP VIEW leasehold_locks; DROP TABLE {tables}")).unwrap();
     assert!(renewed(&store, &first, token).await.is_err(), "a renewal creates no table");
     let claims = [claim("job"), claim("other")];

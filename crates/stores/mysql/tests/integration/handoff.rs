@@ -1,11 +1,10 @@
-//! A waiter finds its turn by polling, and its claim gets the full TTL. Older waiters are still notified.
+//! A waiter finds its turn by polling, and its claim gets the full TTL.
 
 use std::time::Duration;
 
 use leasehold_conformance::direct::{claim, end, granted, soon, waits};
-use leasehold_core::{Claim, ClaimKind, Clock, Release, ServerTime, State, Store as _, WaiterTag};
-use leasehold_mysql::{MySql, MySqlStore};
-use leasehold_sql::{Connection as _, Database as _};
+use leasehold_core::{Claim, ClaimKind, Clock, Release, ServerTime, State, Store as _};
+use leasehold_mysql::MySqlStore;
 use leasehold_testbed::faults::proxy::Proxy;
 use leasehold_testbed::servers::mysql::{Flavor, LOGIN, Mysqld, query, url};
 use leasehold_testbed::servers::{Server, or_skip};
@@ -53,7 +52,6 @@ async fn release_poll_and_turn_take_one_request_each(flavor: Flavor) {
         held = next;
         last = grant.token.after(1).unwrap();
     }
-    assert_eq!(query(&server, "SELECT COUNT(*) FROM leasehold_mail").unwrap(), "0");
 }
 
 async fn turn_is_taken_only_as_the_state_machine_would(flavor: Flavor) {
@@ -102,34 +100,25 @@ async fn long_wait_opens_no_connection(flavor: Flavor) {
     assert!(proxy.counts().requests - before.requests < 150, "the polls slow down: {:?}", proxy.counts());
 }
 
-/// The listener of a client up to version 0.1.2 waits for a named lock, which an idle connection holds.
-async fn older_waiter_is_notified(flavor: Flavor) {
+/// An entry that an earlier version has left behind may name a listener.
+async fn entry_that_names_a_listener_does_not_fail_a_release(flavor: Flavor) {
     let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
     let store = open(&server);
-    let held = Claim { anchored: true, ..claim("job") };
+    let held = claim("job");
     let waiting = claim("job");
     granted(&store, &held).await;
-    waits(&open(&server), &waiting).await;
+    waits(&store, &waiting).await;
     query(&server, KEEP).unwrap();
-    let older =
-        "UPDATE leasehold_claim SET ear = 'older', run = 1, renewals = 0, tenure = 7 WHERE token IS NULL";
-    query(&server, older).unwrap();
-    let database = MySql::from_url(&url(&server).parse().unwrap()).unwrap();
-    let mut idle = database.connect().await.unwrap();
-    let mut listener = database.connect().await.unwrap();
-    let take = "SELECT GET_LOCK('lh:older', 30)";
-    idle.query_row(take.into()).await.unwrap();
-
+    let stored =
+        "UPDATE leasehold_claim SET ear = 'gone', run = 1, renewals = 0, tenure = 7 WHERE token IS NULL";
+    query(&server, stored).unwrap();
     assert_eq!(end(&store, &held).await, Release::Released);
-    assert_eq!(listener.query_row(take.into()).await.unwrap().int().unwrap(), 1);
-    let mail = query(&server, "SELECT word FROM leasehold_mail WHERE ear = 'older'").unwrap();
-    assert_eq!(mail, format!("g{:016x}", WaiterTag::of(waiting.id).0));
-    assert_eq!(query(&server, "SELECT COUNT(token) FROM leasehold_claim").unwrap(), "0");
+    granted(&store, &waiting).await;
 }
 
 on_both_servers!(
     release_poll_and_turn_take_one_request_each,
     turn_is_taken_only_as_the_state_machine_would,
     long_wait_opens_no_connection,
-    older_waiter_is_notified,
+    entry_that_names_a_listener_does_not_fail_a_release,
 );

@@ -1,8 +1,7 @@
 //! History records, kept separately for each key prefix.
 //!
-//! Older clients write the records of every prefix to the default prefix's keys, without saying whose they are. Such
-//! *shared* records are visible under every prefix. To tell them apart, this version writes a record's timestamp with a
-//! leading zero, which older clients read as the same number.
+//! Version 0.1.0 stored the records of every prefix in the default prefix's keys, without saying whose they are. Such
+//! *shared* records are visible under every prefix. The timestamp of any other record has a leading zero.
 
 use std::cmp::Reverse;
 use std::time::Duration;

@@ -290,8 +290,8 @@ impl fmt::Display for EncodedClaim<'_> {
         let ttl = short_millis(*ttl);
         let delay = short_millis((*delay).min(MAX_LOCK_DELAY));
         let least = short_millis((*at_least).min(MAX_LOCK_DELAY));
-        // The claim starts with its queue entry, to which the script only has to append the time. Older releases
-        // grant the lock directly to a waiter whose fourth number is not zero.
+        // The claim starts with its queue entry, to which the script only has to append the time. Its fourth number
+        // is unused, and always zero.
         write!(f, "{}{turn}", Hex(*id))?;
         for number in [share.take(), share.of(), 0, 0, ttl, delay, least, *reshape] {
             write_hex(&number.to_be_bytes(), f)?;

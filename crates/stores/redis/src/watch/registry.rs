@@ -243,9 +243,7 @@ impl Waiters {
             }
             Event::Message { channel, text } => {
                 if !keyspace::is_keyspace_channel(&channel) {
-                    // An older release may append a grant, which the repeated claim finds in the store.
-                    let id = text.split('|').next().and_then(parse_id);
-                    if let Some(waiter) = id.and_then(|id| inner.by_claim.get(&id)) {
+                    if let Some(waiter) = parse_id(&text).and_then(|id| inner.by_claim.get(&id)) {
                         waiter.notify();
                     }
                 } else if keyspace::is_removal(&text) {

@@ -36,11 +36,6 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// that they must follow, a name that they must not precede, and a limit. Without one, a listing omits them.
     const LIST_SHEDLOCK: Option<&'static str> = None;
 
-    /// Whether a client [listens](Self::hear) for notifications. If not, its claims name no listener, and its waiters
-    /// poll by their expected turn. Not a stable interface.
-    #[doc(hidden)]
-    const HAS_LISTENER: bool = true;
-
     /// Statements for the most common requests. Not a stable interface.
     #[doc(hidden)]
     const SHORTCUTS: Option<Shortcuts> = None;

@@ -354,7 +354,7 @@ impl<D: Database> Client<D> {
             let names: BTreeSet<_> =
                 calls.iter().filter(|call| call.kind == Kind::Write).flat_map(|call| &call.names).collect();
             let mut body = self.lock_name_rows(&names);
-            body.extend(self.with_commit(statements, Vec::new()));
+            body.extend(self.with_commit(statements));
             let body =
                 if has_several_locks(calls) { self.pool.database.with_short_lock_waits(body) } else { body };
             self.begin().into_iter().chain(body).collect()

@@ -181,7 +181,7 @@ impl<D: Database> MarkedClaims<D> {
         }
         let (plan, body) = Plan::of(&parts.all);
         let first = body.first()?.text.clone();
-        let mut body = client.with_commit(body, Vec::new());
+        let mut body = client.with_commit(body);
         if let Statements::Single(_) = shortcuts.statements {
             let mut locked = client.lock_name_rows(&jobs.iter().map(|job| &job.claim.name).collect());
             locked.extend(body);

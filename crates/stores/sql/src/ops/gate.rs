@@ -1,8 +1,7 @@
 //! Keeps waiters from crowding a lock's row, which its holders need to renew and release.
 //!
 //! A claim or withdrawal that may wait for the row first takes the lock's *gate*, a native lock of the server, in the same
-//! round trip. A holder skips the gate, so at most one waiter is ahead of it. The gate decides no grant, and older clients
-//! ignore it.
+//! round trip. A holder skips the gate, so at most one waiter is ahead of it. The gate decides no grant.
 //!
 //! The server turns a request away if the gate stays taken. The request is then answered without a turn at the row, or
 //! skips the gate if it turns out to concern a lease.
@@ -240,11 +239,11 @@ impl<D: Database> Context<D> {
             Statement::new(&queries.expire_waiter, entry()),
             Statement::new(&queries.put_tombstone, [entry(), vec![micros(TOMBSTONE_TTL)]].concat()),
         ];
-        let mut batch = client.with_commit(begin().chain(writes).collect(), Vec::new());
+        let mut batch = client.with_commit(begin().chain(writes).collect());
         batch.extend(begin().chain(queries.lock_rows.of_each([name.as_str().into()])));
         let read_index = batch.len();
         batch.push(rows::read_statement(queries, name));
-        let batch = client.with_commit(batch, Vec::new());
+        let batch = client.with_commit(batch);
         let mut conn = client.pool.checkout(Priority::Urgent).await?;
         let mut results = run_commit(&mut conn, &batch).await?;
         conn.recycle();

@@ -62,7 +62,7 @@ impl<D: Database> Context<D> {
         probe.extend(
             self.client.queries.lock_free_rows.of_each(names.iter().map(|name| name.as_str().into())),
         );
-        let rows = conn.run(&self.client.with_commit(probe, Vec::new())).await?.into_iter().nth(at);
+        let rows = conn.run(&self.client.with_commit(probe)).await?.into_iter().nth(at);
         rows.into_iter().flatten().map(|row| Ok((decode_name(row)?, None))).collect()
     }
 }

@@ -139,7 +139,7 @@ impl<D: Database> Context<D> {
         let probe = || async move {
             let mut conn = client.pool.checkout(priority).await?;
             if conn.connection()?.may_be_pooled() {
-                conn.run(&client.with_commit(client.begin(), Vec::new())).await?;
+                conn.run(&client.with_commit(client.begin())).await?;
             }
             conn.recycle();
             Ok(())
@@ -221,7 +221,7 @@ impl<D: Database> Context<D> {
         batch.extend(client.queries.insert_locks.of_each([request.name().as_str().into()]));
         batch.extend(statements);
         let last = batch.last().map(|statement| statement.text.clone());
-        let mut batch = client.with_commit(batch, Vec::new());
+        let mut batch = client.with_commit(batch);
         batch.extend(passage.as_ref().and_then(Passage::leave));
         if request.as_claim().is_some() {
             batch = client.pool.database.with_short_lock_waits(batch);

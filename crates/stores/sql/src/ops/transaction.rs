@@ -176,15 +176,15 @@ impl<D: Database> Context<D> {
             writes.diff(name, &before, &queue, last);
         }
         statements.extend(writes.statements(&self.client.queries));
-        for (listener_id, notice) in &others {
-            statements.push(Statement::new(
-                &self.client.queries.notify,
-                vec![(&**listener_id).into(), notice.encode().as_str().into()],
-            ));
+        if let Some(notify) = &self.client.queries.notify {
+            for (listener_id, notice) in &others {
+                statements.push(Statement::new(
+                    notify,
+                    vec![(&**listener_id).into(), notice.encode().as_str().into()],
+                ));
+            }
         }
-        let mut batch = self
-            .client
-            .with_commit(statements, others.into_iter().map(|(listener_id, _)| listener_id).collect());
+        let mut batch = self.client.with_commit(statements);
         batch.extend(then);
         if grants {
             batch = self.client.pool.database.with_short_lock_waits(batch);

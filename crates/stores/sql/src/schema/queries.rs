@@ -58,8 +58,7 @@ pub(crate) struct Queries {
     pub(crate) update_lock: Arc<str>,
     pub(crate) upsert_counters: Template,
     pub(crate) upsert_tombstones: Template,
-    pub(crate) notify: Arc<str>,
-    pub(crate) wake: Option<Arc<str>>,
+    pub(crate) notify: Option<Arc<str>>,
     pub(crate) list: Arc<str>,
     pub(crate) has_marker: Arc<str>,
     /// Selects a marker even if it has expired, and keeps a sweep from deleting it.
@@ -136,9 +135,8 @@ impl Queries {
             )),
             lock_lease: expand("SELECT place FROM {t}claim WHERE name = ? AND id = ? LIMIT 1 FOR UPDATE"),
             tombstones: template("SELECT name, id, until_at FROM {t}ended WHERE id IN ([[?|, ]])"),
-            // The nulls withdraw any offer that an older client made under this id to accept a direct grant.
             refresh: expand(
-                "UPDATE {t}claim SET renewed = {now}, until_at = {now} + ?, ear = ?, run = NULL, renewals = NULL, tenure = NULL
+                "UPDATE {t}claim SET renewed = {now}, until_at = {now} + ?, ear = ?
                  WHERE name = ? AND place BETWEEN ? AND ? AND id = ? AND token IS NULL AND until_at > {now}",
             ),
             // Not the present time, which a refresh that has already read the clock would take for the future.
@@ -174,8 +172,7 @@ impl Queries {
                 "INSERT INTO {{t}}ended (id, name, until_at) VALUES [[(?, ?, ?)|, ]] {}",
                 dialect.later
             )),
-            notify: expand(dialect.say),
-            wake: dialect.ring.map(expand),
+            notify: dialect.say.map(expand),
             // An expired lease may imply a cooldown that has not been stored yet. `IS NOT NULL` tells PostgreSQL's planner
             // how few names have a cooldown, even in a plan that is made without the parameters.
             list: expand(

@@ -1,8 +1,7 @@
 //! Filters out notifications that would tell a waiter nothing new.
 //!
-//! Notifications are expensive. PostgreSQL wakes every listening session, an older client on MySQL needs a
-//! connection killed and reopened, and the receiver then reads the queue. Filtering reduces a handoff from five
-//! notifications to one.
+//! Notifications are expensive. PostgreSQL wakes every listening session, and the receiver then reads the queue.
+//! Filtering reduces a handoff from five notifications to one.
 
 use leasehold_core::{BootTime, Notification, Queue, QueueEntry};
 

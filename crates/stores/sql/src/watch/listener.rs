@@ -167,12 +167,10 @@ impl<D: Database> Watcher<D> {
     }
 
     async fn send_probe(&self) -> Result<()> {
+        let Some(notify) = &self.client.queries.notify else { return Ok(()) };
         let mut conn = self.client.pool.checkout(Priority::Normal).await?;
         let values = vec![(&*self.listener_id).into(), PROBE.into()];
-        conn.run(&[Statement::new(&self.client.queries.notify, values)]).await?;
-        if let Some(wake) = &self.client.queries.wake {
-            conn.run(&[Statement::new(wake, vec![(&*self.listener_id).into()])]).await?;
-        }
+        conn.run(&[Statement::new(notify, values)]).await?;
         conn.recycle();
         Ok(())
     }

@@ -49,11 +49,6 @@ async fn the_shards_clock_decides_whatever_a_routers_shows() {
             lease.release().await.unwrap();
             waiter.await.unwrap().unwrap().release().await.unwrap();
         }
-        Host::new(wrong.clone()).expect(
-            "leasehold doctor",
-            0,
-            &[&format!("{direction} the shard"), "second holder"],
-        );
     }
 }
 
@@ -72,7 +67,7 @@ fn a_new_database_and_a_reader_work_and_doctor_finds_a_second_shard() {
     look();
 
     let host = Host::new(cluster.url());
-    host.expect("leasehold doctor", 0, &["2 of 2 routers", "agree with the shard's", "on one shard"]);
+    host.expect("leasehold doctor", 0, &["2 of 2 routers", "on one shard"]);
     cluster.add_shard().unwrap();
     let spread = doc! {"shardCollection": format!("{DATABASE}.spread"), "key": {"_id": "hashed"}};
     cluster.admin("admin", spread).unwrap();

@@ -1,5 +1,5 @@
 //! Warns of the settings with which libpq or JDBC would refuse a server that Leasehold accepts. They cannot be made
-//! stricter, because released versions document that they connect.
+//! stricter, because the manual says that they connect.
 
 use std::path::{Path, PathBuf};
 

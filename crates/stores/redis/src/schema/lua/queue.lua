@@ -228,7 +228,7 @@ local function remove_expired()
   if freed and #holders == 0 and not cooldown then update_placeholder() end
 end
 
--- Drops holders that have lost the plain key and have no deadline. Older clients can leave the holders key without an
+-- Drops holders that have lost the plain key and have no deadline. An earlier version may have stored the holders key without an
 -- expiry, so that it outlives the queue's other keys.
 local function drop_orphans()
   for at = #holders, 1, -1 do

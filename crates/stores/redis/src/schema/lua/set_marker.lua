@@ -3,7 +3,7 @@
 --
 -- Removing the expired markers takes a sweep of the whole hash, because the documented ACL has no HSCAN. A large hash
 -- therefore has a schedule: `<next sweep>|0|<writes until then>|<last expiry>`. That is an expired marker, so readers
--- ignore it, and an older version removes it when it writes.
+-- ignore it.
 local SCHEDULE, MIN_SCHEDULED, MAX_INTERVAL = '\0sweep', 128, 86400 * 1000000
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]

@@ -50,7 +50,7 @@ fn lock(database: &Descriptor, own: c_int, path: &Path) -> Status<bool> {
         Err(error) => Ok(error.kind() != std::io::ErrorKind::NotFound),
     };
     let own_byte = Bytes { start: own, count: 1 };
-    // Older clients and other programs lock no location, but every open connection locks the database and its `-shm`.
+    // Other programs lock no location, but every open connection locks the database and its `-shm`.
     if is_locked(database, SHARED)? && !is_locked(database, own_byte)? && !is_shm_in_use()? {
         return Ok(false);
     }
