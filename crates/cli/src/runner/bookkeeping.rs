@@ -115,9 +115,6 @@ impl<'a> Bookkeeper<'a> {
 
     /// Keeps a run that has started, until its command has ended.
     pub(crate) fn keep_started(&self, run: Box<Started>) {
-        if let Some(warning) = run.pause_warning() {
-            self.printer.warn(warning);
-        }
         self.info.borrow_mut().attempt = Some(run.number());
         self.stage.replace(Stage::Started(run));
     }

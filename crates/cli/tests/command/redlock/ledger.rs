@@ -8,8 +8,8 @@ use serde_json::Value;
 use super::three_nodes;
 use crate::fixture::{Finished, Fixture, Process, noon_zone};
 
-/// The ACL that version 0.1.0 documented.
-const RELEASED_ACL: &str = "ACL SETUSER locks on >password resetkeys ~lock:* ~lh:{lock:* ~lh:{*}lock:* ~leasehold:* \
+/// An ACL with few commands, on few keys.
+const NARROW_ACL: &str = "ACL SETUSER locks on >password resetkeys ~lock:* ~lh:{lock:* ~lh:{*}lock:* ~leasehold:* \
     resetchannels &lh:wake:* -@all +eval +evalsha +get +mget +set +del +exists +pttl +pexpire +pexpireat +getset +time \
     +type +publish +subscribe +unsubscribe +ping +info +role +select +scan +hget +hset +hdel +hgetall +hmget +zadd +zrem \
     +zcard +zscore +zrange +zrevrange +zrangebyscore +zrevrangebyscore +wait";
@@ -162,20 +162,17 @@ fn history_merges_the_records_of_all_nodes() {
 
 #[test]
 #[cfg_attr(xtask, tier(default))]
-fn a_user_without_ledger_permissions_can_still_run() {
+fn a_user_who_may_not_read_markers_runs_nothing() {
     let Some(mut quorum) = Quorum::start() else { return };
-    quorum.on_every_node(RELEASED_ACL);
+    quorum.on_every_node(NARROW_ACL);
     quorum.url = quorum.url.replace(LOGIN, "locks:password@");
     assert!(quorum.runs("job --once key") && !quorum.runs("job --once key"));
     let doctor = quorum.expect("doctor", 0).stdout;
     assert!(doctor.contains("\nskip  shared ") && doctor.contains("\nok    markers "), "{doctor}");
 
     quorum.on_every_node("ACL SETUSER locks -hgetall -zrevrangebyscore");
-    let run = quorum.expect("run job -- echo ran", 0);
-    assert_eq!(run.stdout, "ran\n");
-    assert!(run.stderr.contains("job ignores pauses") && run.stderr.lines().count() == 1, "{}", run.stderr);
-    assert!(quorum.runs("job --wait 1m"));
-    quorum.expect("run job --once key -- true", 78);
+    assert_eq!(quorum.expect("run job -- echo ran", 77).stdout, "", "the job may be paused");
+    quorum.expect("run job --once key -- true", 77);
     let doctor = quorum.expect("doctor", 1).stdout;
     assert!(doctor.contains("\nFAIL  markers ") && doctor.contains("\nFAIL  records "), "{doctor}");
 

@@ -3,6 +3,5 @@
 mod current;
 pub(crate) mod past;
 
-pub(crate) use self::current::read_if_allowed;
 pub use self::current::{Cache, MAX_CACHE_AGE, longest, name, note, paused_by, read};
 pub use self::past::remember;

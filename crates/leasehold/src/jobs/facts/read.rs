@@ -23,8 +23,6 @@ pub(crate) struct Facts {
     pub(crate) lock: LockState,
     /// One of its locks that is paused, and the pause that ends last.
     pub(crate) pause: Option<(LockName, Marker)>,
-    /// Whether the store has refused to show the pauses.
-    pub(crate) are_pauses_hidden: bool,
     /// The marker that says that the slot is done.
     pub(crate) marker: Option<Marker>,
     /// Whether the next slot has begun, by this host's clock.
@@ -82,8 +80,6 @@ impl Facts {
         let pauses = pauses?;
         let markers = markers?;
         let mut facts = facts?;
-        facts.are_pauses_hidden = pauses.is_none();
-        let pauses = pauses.unwrap_or_default();
         facts.pause = target
             .names()
             .find_map(|name| Some((name.clone(), pauses::longest(&pauses, name.as_str())?.clone())));
@@ -147,11 +143,11 @@ impl Facts {
     }
 }
 
-async fn read_pauses(client: &Leasehold, target: &Target, scope: Scope<'_>) -> Result<Option<Vec<Marker>>> {
+async fn read_pauses(client: &Leasehold, target: &Target, scope: Scope<'_>) -> Result<Vec<Marker>> {
     match (scope.pauses, &target.slot) {
-        (false, _) => Ok(Some(Vec::new())),
-        (true, None) => pauses::read_if_allowed(client).await,
+        (false, _) => Ok(Vec::new()),
+        (true, None) => pauses::read(client).await,
         // A slot needs the ledger, so its absence is the error to report.
-        (true, Some(_)) => markers::list(client, MarkerKind::Pause, &pauses::name(client)?).await.map(Some),
+        (true, Some(_)) => markers::list(client, MarkerKind::Pause, &pauses::name(client)?).await,
     }
 }

@@ -35,19 +35,6 @@ pub(super) struct Findings {
     pub(super) newest_attempt: NewestAttempt,
     /// Whether the same caller has failed at this slot before.
     pub(super) has_caller_failed: bool,
-    /// Whether the user is not allowed to read the pauses.
-    are_pauses_hidden: bool,
-}
-
-impl Findings {
-    pub(super) fn pause_warning(&self, spec: &RunSpec) -> Option<String> {
-        if !self.are_pauses_hidden {
-            return None;
-        }
-        let cause =
-            "the store does not let this user read them; leasehold doctor shows the missing permissions";
-        Some(format!("{} ignores pauses: {cause}", spec.name()))
-    }
 }
 
 /// Decides again under the lease, because the previous holder may just have completed the slot. Then writes the start
@@ -75,11 +62,7 @@ pub(super) async fn start(
         changed_definition: None,
         newest_attempt: standby.newest_attempt(),
         has_caller_failed: standby.observations.has_failed,
-        are_pauses_hidden: facts.are_pauses_hidden,
     };
-    if let Some(warning) = findings.pause_warning(spec) {
-        tracing::warn!(target: "leasehold::job", "{warning}");
-    }
     let refusal = match standby.decide(client, &facts) {
         Next::Skip(refusal) => Some(refusal),
         next => {

@@ -81,12 +81,6 @@ impl Started {
         self.spec().variables_of(Some(self.writes.runner.token), self.writes.count())
     }
 
-    /// Returns a warning if the start could not tell whether the job is paused.
-    #[must_use]
-    pub fn pause_warning(&self) -> Option<String> {
-        self.findings.pause_warning(self.spec())
-    }
-
     /// Stores that the lease now lasts until the time limit. If the attempt leaves no ending, it has then failed at that
     /// limit, and has not died. This is for a holder that cannot store its ending at the limit itself.
     pub async fn expect_limit(&self, client: &Leasehold) -> Result<()> {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use leasehold_core::{
-    Code, Doctor as _, Error, ErrorDetail, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Op, Record,
-    RecordId, RecordPage, RecordScan, Result, StoreError, StoreErrorKind, Sweeper, Unsupported,
+    Code, Error, ErrorDetail, Ledger, LockName, Marker, MarkerKind, MarkerOutcome, Op, Record, RecordId,
+    RecordPage, RecordScan, Result, StoreError, StoreErrorKind, Sweeper, Unsupported,
 };
 
 use super::Quorum;
@@ -41,7 +41,7 @@ impl Ledger for Quorum {
     async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let responses = self
             .on_ledgers(Some(name), (kind, name.clone()), |ledger, (kind, name)| ledger.marks(*kind, name));
-        self.merge_markers(kind, name, responses).await
+        self.merge_markers(name, responses).await
     }
 
     async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
@@ -49,7 +49,7 @@ impl Ledger for Quorum {
         let responses = self.on_ledgers(Some(name), request, |ledger, (kind, name, key)| {
             ledger.marks_with_key(*kind, name, key)
         });
-        self.merge_markers(kind, name, responses).await
+        self.merge_markers(name, responses).await
     }
 
     /// Needs every node, because a marker that stays on one of them counts again when that node is back.
@@ -91,7 +91,7 @@ impl Ledger for Quorum {
     }
 
     async fn record(&self, record: &Record) -> Result<RecordId> {
-        self.unsupported_if_refused("history", self.write_record(record).await).await
+        self.write_record(record).await
     }
 
     async fn records(
@@ -100,7 +100,7 @@ impl Ledger for Quorum {
         after: RecordId,
         limit: usize,
     ) -> Result<Vec<(RecordId, Record)>> {
-        self.unsupported_if_refused("history", self.read_records(name, after, limit).await).await
+        self.read_records(name, after, limit).await
     }
 
     async fn scan_records(&self, scan: &RecordScan) -> Result<RecordPage> {
@@ -151,37 +151,13 @@ impl Quorum {
     }
 
     /// Merges the markers that the nodes have returned, newest first.
-    async fn merge_markers(
-        &self,
-        kind: MarkerKind,
-        name: &LockName,
-        responses: Responses<Vec<Marker>>,
-    ) -> Result<Vec<Marker>> {
-        let mut found = self.gather_ledgers(Some(name), responses).await;
-        if kind == MarkerKind::Pause {
-            found = self.unsupported_if_refused("pauses", found).await;
-        }
-        let mut markers = found?.concat();
+    async fn merge_markers(&self, name: &LockName, responses: Responses<Vec<Marker>>) -> Result<Vec<Marker>> {
+        let mut markers = self.gather_ledgers(Some(name), responses).await?.concat();
         // Of the copies of a marker, keep the one that lasts longest.
         markers.sort_by(|a, b| (&a.key, &a.by, &a.text, b.lasting).cmp(&(&b.key, &b.by, &b.text, a.lasting)));
         markers.dedup_by(|a, b| is_copy(a, b));
         markers.sort_by_key(|marker| marker.age);
         Ok(markers)
-    }
-
-    /// Treats a feature as missing if the nodes accept the login but refuse the request. Version 0.1.0 had no ledger on
-    /// a quorum, so its users may lack the permissions, and they must still be able to run commands.
-    async fn unsupported_if_refused<T>(&self, feature: &str, result: Result<T>) -> Result<T> {
-        match result {
-            Err(Error::Store(error)) if error.kind == StoreErrorKind::Denied => {
-                if self.ping().await.is_err() {
-                    return Err(Error::Store(error));
-                }
-                let help = "the nodes refuse this user; leasehold doctor shows the missing permissions";
-                Err(Unsupported::new(format!("{feature} for this user")).help(help).into())
-            }
-            result => result,
-        }
     }
 }
 

@@ -22,15 +22,9 @@ pub fn name(client: &Leasehold) -> Result<LockName, NameError> {
 
 /// Returns the current pauses of the namespace. A store without a ledger has none.
 pub async fn read(client: &Leasehold) -> Result<Vec<Marker>> {
-    Ok(read_if_allowed(client).await?.unwrap_or_default())
-}
-
-/// Like [`read`], but returns `None` if a quorum refuses this user the pauses. Such a user may still run jobs.
-pub(crate) async fn read_if_allowed(client: &Leasehold) -> Result<Option<Vec<Marker>>> {
     match markers::list(client, MarkerKind::Pause, &name(client)?).await {
-        Err(Error::Unsupported(missing)) if missing.what.starts_with("pauses") => Ok(None),
-        Err(Error::Unsupported(_)) => Ok(Some(Vec::new())),
-        result => result.map(Some),
+        Err(Error::Unsupported(_)) => Ok(Vec::new()),
+        result => result,
     }
 }
 
