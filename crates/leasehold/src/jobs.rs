@@ -13,8 +13,8 @@
 //! | `forget` | Lets a job run again. |
 //! | `trigger` | Asks a job's schedulers to run a firing now. |
 //! | `job` | The public handle. |
-//! | `once`, `schedule` | Jobs with the first release's outcomes; the firings of a job. |
-//! | `idempotent` | A `once` with a stored result. |
+//! | `schedule` | The firings of a job. |
+//! | `idempotent` | The work for one key, with a stored result. |
 //! | `list` | The state of every job. |
 //! | `alerts` | Which notifications that state calls for. It does no I/O. |
 //!
@@ -28,7 +28,6 @@ pub mod idempotent;
 pub(crate) mod job;
 mod kind;
 pub mod list;
-pub(crate) mod once;
 pub(crate) mod outcome;
 pub(crate) mod run;
 pub mod schedule;

@@ -79,8 +79,7 @@
 //!
 //! # Pauses
 //!
-//! `leasehold pause NAME` stops a [`Job`], and a [`Once`] that [respects pauses](Once::respect_pauses). Plain locks
-//! read no pause, so that they stay fast.
+//! `leasehold pause NAME` stops a [`Job`]. Plain locks and idempotent calls read no pause, so that they stay fast.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![deny(unsafe_code)]
 
@@ -140,9 +139,8 @@ pub use engine::state::status::LeaseState;
 pub use jobs::idempotent::Idempotent;
 pub use jobs::job::handle::{Job, JobOutcome};
 pub use jobs::job::stop::StopHandle;
-pub use jobs::once::{Once, OnceOutcome};
 pub use jobs::outcome::{Remembered, Skip};
-pub use jobs::run::job_run::{JobRun, JobRun as OnceRun};
+pub use jobs::run::job_run::JobRun;
 pub use lease::Lease;
 pub use lease::set::LeaseSet;
 pub use lease::ticket::LeaseTicket;

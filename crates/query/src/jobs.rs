@@ -27,7 +27,7 @@ pub const SEARCHED_RECORDS: usize = leasehold::jobs::list::SEARCHED_RECORDS;
 
 /// How to make a job obey pauses.
 pub const RESPECT_PAUSES: &str = "to change that, set respect_pauses = true in the job's configuration file, or give its \
-                                  program the option respect_pauses (Java: respectPauses)";
+                                  ShedLock provider the option respectPauses";
 
 /// Reads the jobs that match a pattern, in name order. `store` is the client's.
 pub async fn read(

@@ -27,8 +27,7 @@ While a lock is paused, run skips its command and exits with 0, or with 75 under
 --paused fail. A current holder may finish.
 A pause stops only the jobs that have the same --namespace.
 
-The libraries' older APIs once, once_per and only_one, which job and idempotent replace, ignore
-pauses unless they have the setting respect_pauses. So do ShedLock's jobs. pause warns of those
+ShedLock's jobs ignore pauses unless they have the setting respect_pauses. pause warns of those
 that it knows.
 
 Examples:

@@ -14,7 +14,6 @@ use super::lease::Lease;
 use super::mirror::{conversions, mirror};
 use super::multi::LockAll;
 use super::mutex::Lock;
-use super::once::Once;
 use super::reentrant::Scope;
 use super::rwlock::RwLock;
 use super::wait;
@@ -68,12 +67,6 @@ impl Leasehold {
         wrap election(name: impl AsRef<str>) -> Election;
         wrap job(name: impl AsRef<str>) -> Job;
         wrap idempotent(key: impl AsRef<str>) -> Idempotent;
-        /// Older API: use [`Leasehold::idempotent`] instead.
-        ///
-        wrap once(key: impl AsRef<str>) -> Once;
-        /// Older API: use [`Leasehold::job`] instead.
-        ///
-        wrap once_per(period: impl AsRef<str>, name: impl AsRef<str>) -> Once;
         wrap scope(label: impl AsRef<str>) -> Scope;
         block_wrap resume(ticket: LeaseTicket) -> Lease;
         block_wrap take_over(ticket: LeaseTicket) -> Lease;

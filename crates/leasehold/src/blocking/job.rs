@@ -145,7 +145,7 @@ impl Job {
 
 conversions!(Job);
 
-/// The context that a [`Job`] or a [`Once`](super::Once) passes to its work. Blocking version of [`crate::JobRun`].
+/// The context that a [`Job`] passes to its work. Blocking version of [`crate::JobRun`].
 pub struct JobRun(crate::JobRun, Lease);
 
 impl JobRun {

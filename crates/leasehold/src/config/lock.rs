@@ -53,7 +53,7 @@ pub struct LockSettings {
     pub retries: Option<Setting<u32>>,
     /// The delay before the first retry. It doubles with each further one.
     pub retry_delay: Option<Setting<Duration>>,
-    /// Whether `once_per`, `only_one` and the ShedLock provider obey pauses, as other jobs always do.
+    /// Whether the ShedLock provider obeys pauses, as other jobs always do.
     pub respect_pauses: Option<Setting<bool>>,
     /// Whether runs and skips write no history records.
     pub no_history: Option<Setting<bool>>,

@@ -1,5 +1,5 @@
 //! Periods of run-once jobs, and the slot that a wall-clock time falls in. `run --once` and
-//! [`Leasehold::once_per`](crate::Leasehold::once_per) share this code, so their markers match.
+//! [`Job::period`](crate::Job::period) share this code, so their markers match.
 
 mod aligned;
 mod compact;

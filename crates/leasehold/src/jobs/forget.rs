@@ -31,7 +31,7 @@ pub async fn forget(client: &Leasehold, job: &LockName, slot: &PeriodSlot) -> Re
 /// Like [`forget`], for the slot of a run. Returns whether it was done.
 pub(crate) async fn forget_run(client: &Leasehold, run: &RunSpec) -> Result<bool> {
     let Some(slot) = run.slot() else { return Ok(false) };
-    // Work that has a lock of its own, as with `once(key)`, has no scheduler.
+    // An idempotent call has no scheduler.
     let forgotten = if run.settings().recording == Recording::Off {
         forget_slot(client, run.name(), slot, false).await
     } else {

@@ -260,14 +260,14 @@ pub enum Skip {
 pub struct Remembered(pub(crate) String);
 
 impl Remembered {
-    /// Returns the text passed to [`OnceRun::remember_text`](crate::OnceRun::remember_text), or the JSON from
-    /// [`OnceRun::remember_value`](crate::OnceRun::remember_value).
+    /// Returns the text passed to [`JobRun::remember_text`](crate::JobRun::remember_text), or the JSON from
+    /// [`JobRun::remember_value`](crate::JobRun::remember_value).
     #[must_use]
     pub fn text(&self) -> &str {
         &self.0
     }
 
-    /// Deserializes the value passed to [`OnceRun::remember_value`](crate::OnceRun::remember_value).
+    /// Deserializes the value passed to [`JobRun::remember_value`](crate::JobRun::remember_value).
     ///
     /// # Errors
     ///

@@ -1,7 +1,5 @@
 //! The setting `strict`, and the mistakes that it refuses before any work. `jobs/db/strict.rs` has those in work with `db`.
 
-use std::time::Duration;
-
 use leasehold::bindings::mistakes::{Mistake, is_strict};
 use leasehold::bindings::with_variables;
 use leasehold::{Builder, Code, JobOutcome, Leasehold, blocking};

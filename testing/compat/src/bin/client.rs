@@ -5,7 +5,7 @@
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use leasehold::{LeaseTicket, Leasehold, OnceOutcome, Token, blocking};
+use leasehold::{JobOutcome, LeaseTicket, Leasehold, Skip, Token, blocking};
 use tokio::task::{JoinSet, spawn_blocking};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -46,11 +46,15 @@ async fn main() -> Result<ExitCode> {
             Some(lease) => lease.release().await?,
             None => code = ExitCode::from(75),
         },
-        ["once", name, text] => match client.once(name).run(async |run| run.remember_text(text)).await? {
-            OnceOutcome::Ran(Ok(())) => println!("{text}"),
-            OnceOutcome::AlreadyDone { remembered: Some(first), .. } => println!("{}", first.text()),
-            other => return Err(format!("{other:?}").into()),
-        },
+        ["once", name, text] => {
+            match client.job(name).key("done").run(async |run| run.remember_text(text)).await? {
+                JobOutcome::Ran(Ok(())) => println!("{text}"),
+                JobOutcome::Skipped(Skip::Done { remembered: Some(first), .. }) => {
+                    println!("{}", first.text())
+                }
+                other => return Err(format!("{other:?}").into()),
+            }
+        }
         ["keep", name] => {
             let lease = client.lock(name).ttl(Duration::from_secs(300)).acquire_within(WAIT).await?;
             print(&lease.ticket().await?);

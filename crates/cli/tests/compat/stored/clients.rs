@@ -1,6 +1,6 @@
 //! What the library and the HTTP service left in a store. Dumps have this since 0.1.1.
 
-use leasehold::{LeaseTicket, OnceOutcome};
+use leasehold::{JobOutcome, LeaseTicket, Skip};
 use serde_json::{Value, json};
 
 use super::{LATEST, Store, Target, report};
@@ -36,8 +36,8 @@ pub(super) fn record(store: &Store) -> Value {
 
 pub(super) fn check(store: &Store, kept: &Value) {
     let client = store.client();
-    match client.once("remembered").run(|run| run.remember_text("second")).unwrap() {
-        OnceOutcome::AlreadyDone { remembered, .. } => assert_eq!(remembered.unwrap().text(), "first"),
+    match client.job("remembered").key("done").run(|run| run.remember_text("second")).unwrap() {
+        JobOutcome::Skipped(Skip::Done { remembered, .. }) => assert_eq!(remembered.unwrap().text(), "first"),
         other => panic!("{other:?}"),
     }
     if !store.restores_leases() {

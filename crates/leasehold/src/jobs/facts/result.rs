@@ -86,7 +86,7 @@ pub(crate) struct Request {
 /// The remembered text of an idempotent call.
 #[derive(Serialize, Deserialize)]
 pub struct Stored {
-    /// The version of the format. It also tells this from a text that `once` has remembered.
+    /// The version of the format. It also tells this from a text that a job has remembered.
     idempotent: u8,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     fingerprint: Option<Fingerprint>,

@@ -111,7 +111,7 @@ impl Leasehold {
 }
 
 /// Parses a period or a key that a program gave, so an error names no flag of the command.
-pub(crate) fn parse_once(text: &str) -> Result<OnceSpec, ConfigError> {
+fn parse_once(text: &str) -> Result<OnceSpec, ConfigError> {
     text.parse().map_err(|mut error: ConfigError| {
         // Only a misspelt period has that advice, so this quotes no key.
         if error.help.as_ref().is_some_and(|help| help.contains(KEY_FLAG_ADVICE)) {

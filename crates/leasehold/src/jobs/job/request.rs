@@ -101,7 +101,7 @@ impl Job {
             };
             if let Some(advice) = once.spec.lookalike_warning() {
                 let warning = report(&advice)?;
-                tracing::warn!(target: "leasehold::once", name = %lock.full_name()?, "{warning}");
+                tracing::warn!(target: "leasehold::job", name = %lock.full_name()?, "{warning}");
             }
             if let Some(advice) = once.spec.template_warning() {
                 let warning = report(&advice)?;

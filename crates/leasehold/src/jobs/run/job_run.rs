@@ -23,7 +23,7 @@ use crate::primitives::run::first_lost;
 /// Maximum size of a remembered result, in bytes. Larger results belong in a database.
 const MAX_REMEMBERED_BYTES: usize = 64 << 10;
 
-/// The context that a [`Job`](crate::Job) or a [`Once`](crate::Once) passes to its work.
+/// The context that a [`Job`](crate::Job) passes to its work.
 pub struct JobRun {
     /// It is dropped first, so that nothing takes the release for a loss.
     working: DropGuard,
@@ -233,7 +233,7 @@ impl JobRun {
     }
 
     /// Writes or withdraws the marker, releases the leases and records the run. Fails if a lease was lost, or if a
-    /// success could not be marked. `only_one` and ShedLock also fail as the release does.
+    /// success could not be marked.
     pub(crate) async fn finish(mut self, mut ending: Ending) -> Result<()> {
         let lease = check_all(&self.leases);
         if lease.is_err() && self.interrupted.is_cancelled() {

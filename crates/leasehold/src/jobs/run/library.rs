@@ -134,7 +134,7 @@ impl Claimant for LockClaimant<'_> {
             let name = lease.name().clone();
             let token = lease.token();
             if let Err(error @ Error::Store(_)) = lease.release().await {
-                tracing::warn!(target: "leasehold::once", %name, %token, %error, "an unused lease could not be released");
+                tracing::warn!(target: "leasehold::job", %name, %token, %error, "an unused lease could not be released");
             }
         }
     }

@@ -249,7 +249,7 @@ impl Running {
             // The caller of a call gets its result, as every later one will.
             (_, Some(lost)) if spec.settings.kind != RunKind::Call => Err(lost.into()),
             (Some(Err(error)), _) => {
-                tracing::warn!(target: "leasehold::once", %name, %error, "the work is done, but its lease could not be released");
+                tracing::warn!(target: "leasehold::job", %name, %error, "the work is done, but its lease could not be released");
                 Ok(())
             }
             _ => Ok(()),
