@@ -2,7 +2,7 @@
 
 import { constants } from "node:os";
 
-import { LeaseLostError } from "./errors";
+import { LeaseLostError, StaleTokenError } from "./errors";
 
 /** The classes that say little by themselves. A failed `fetch` and a mistyped property are both a `TypeError`. */
 const GENERIC = new Set(["Error", "AggregateError", "RangeError", "ReferenceError", "SyntaxError", "TypeError"]);
@@ -48,13 +48,13 @@ export function describeFailure(error: unknown): string {
 }
 
 /**
- * Returns whether an error is a `LeaseLostError`, or has one as its cause, as the `AbortError` of a lease's signal does.
+ * Returns whether work may have thrown this because a check, a fence or its signal told it of a loss.
  * @internal
  */
 export function isCausedByLoss(error: unknown): boolean {
   const seen = new Set<unknown>();
   for (let cause = error; cause instanceof Object && !seen.has(cause); cause = (cause as Error).cause) {
-    if (cause instanceof LeaseLostError) {
+    if (cause instanceof LeaseLostError || cause instanceof StaleTokenError || classOf(cause) === "AbortError") {
       return true;
     }
     seen.add(cause);

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 
 import { CronExpression } from "@nestjs/schedule";
+import { StaleTokenError } from "leasehold";
 
 import {
   clientOf,
@@ -191,6 +192,28 @@ test("a run may stop its own schedule, and still succeeds", async (t) => {
   });
   await until(() => wasAborted !== undefined);
   assert.equal(wasAborted, false);
+});
+
+test("a loss is recorded unless the work then fails by itself", async (t) => {
+  const name = uniqueName();
+  const job = clientOf(t, REDIS).job(name, { ttl: SHORT, wait: "1m" });
+  for (const errorOf of [
+    (lost) => new Error("wrapped", { cause: lost }),
+    () => new DOMException("aborted", "AbortError"),
+    () => new StaleTokenError("refused"),
+    () => failure,
+  ]) {
+    const work = async ({ signal, token }) => {
+      const aborted = once(signal, "abort");
+      await command(REDIS, "break", name, "--yes", "--token", String(token));
+      await aborted;
+      throw errorOf(signal.reason);
+    };
+    await assert.rejects(job.run(work), { code: "LH0031" });
+  }
+  const records = (await command(REDIS, "history", name, "--json")).trim().split("\n");
+  const outcomes = records.map((record) => JSON.parse(record).outcome).reverse();
+  assert.deepEqual(outcomes, ["broken", "broken", "broken", "failed"]);
 });
 
 test("a schedule goes on after a run that never settles, and can be stopped during another", async () => {

@@ -2,6 +2,8 @@
 
 import asyncio
 import concurrent.futures
+import contextlib
+import functools
 import json
 import os
 import subprocess
@@ -219,18 +221,41 @@ def test_a_returned_generator_or_coroutine_is_a_failure_even_in_a_future(client,
     assert (history(), job.forget()) == ([("failed", "TypeError")] * 2, False)
 
 
-def test_a_loss_is_recorded_whatever_a_blocking_job_does_next(client, cli, history):
+def test_a_loss_is_recorded_unless_a_blocking_job_then_fails_by_itself(client, cli, history):
     def work(run, then):
         cli("break", "x", "--yes", "--token", str(run.token))
         assert run.lost.wait(TIMEOUT)
-        then()
+        then(run)
+
+    def wrap_the_loss(run):
+        try:
+            run.check()
+        except leasehold.LeaseLost as lost:
+            raise KeyError from lost
 
     job = client.job("x", period=PERIOD, ttl=SHORT, wait=TIMEOUT)
-    with pytest.raises(leasehold.LeaseLost):
-        job.run_with_lease(lambda run: work(run, int))
-    with pytest.raises(ZeroDivisionError):
-        job.run_with_lease(lambda run: work(run, lambda: 1 / 0))
-    assert ([outcome for outcome, _ in history()], job.forget()) == (["broken"] * 2, False)
+    for then, raised in [
+        (repr, leasehold.LeaseLost),
+        (leasehold.JobRun.check, leasehold.LeaseLost),
+        (wrap_the_loss, KeyError),
+        (lambda _: raises(leasehold.StaleToken("refused")), leasehold.StaleToken),
+        (lambda _: 1 / 0, ZeroDivisionError),
+    ]:
+        with pytest.raises(raised):
+            job.run_with_lease(functools.partial(work, then=then))
+    assert ([outcome for outcome, _ in history()], job.forget()) == (["broken"] * 4 + ["failed"], False)
+
+
+def test_a_loss_is_recorded_if_an_async_job_turns_its_cancellation_into_an_error(url, cli, history):
+    async def work(run):
+        cli("break", "x", "--yes", "--token", str(run.token))
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+        raise KeyError
+
+    with pytest.raises(KeyError):
+        asyncio.run(leasehold.aio.Client(url).job("x", ttl=SHORT).run_with_lease(work))
+    assert [outcome for outcome, _ in history()] == ["broken"]
 
 
 def test_a_run_lasts_until_a_returned_future_is_done(client, url, history):

@@ -17,7 +17,7 @@ from leasehold._event_loops import check_abandoned_thread
 from leasehold._mistakes import report
 from leasehold._names import Name, Named, OfParameters
 from leasehold._process import logger
-from leasehold.errors import ForkedLease, LeaseholdError, LeaseLost
+from leasehold.errors import ForkedLease, LeaseholdError, LeaseLost, StaleToken
 from leasehold.info import Skipped
 
 
@@ -86,9 +86,7 @@ def describe(
     for option, convert in (("period", _options.period_text), ("tz", _options.zone_name)):
         if option in given:
             given[option] = convert(given[option])
-    named = Named(
-        lambda name: _options.build(partial(_native.Job, client, name), given), name, is_strict=client.strict
-    )
+    named = Named(lambda name: _options.build(partial(_native.Job, client, name), given), name, is_strict=client.strict)
     return named, db
 
 
@@ -119,10 +117,10 @@ def _is_stop(error: BaseException | None) -> bool:
 
 
 def _is_due_to_loss(error: BaseException | None) -> bool:
-    """Returns whether an exception is `LeaseLost`, or was raised while that was being handled."""
+    """Returns whether an exception is `LeaseLost` or `StaleToken`, or was raised while one was being handled."""
     seen: set[int] = set()
     while error is not None and id(error) not in seen:
-        if isinstance(error, LeaseLost):
+        if isinstance(error, LeaseLost | StaleToken):
             return True
         seen.add(id(error))
         error = error.__cause__ or error.__context__
@@ -131,7 +129,7 @@ def _is_due_to_loss(error: BaseException | None) -> bool:
 
 @contextlib.contextmanager
 def ending(
-    run: _native.JobRun, error: BaseException | None, *, is_cancelled: bool = False
+    run: _native.JobRun, error: BaseException | None, *, is_cancelled: bool = False, is_cancelled_by_loss: bool = False
 ) -> Iterator[_native.Call[None]]:
     """Gives the call that ends a run whose function raised `error` or returned, and handles that call's error."""
     check_abandoned_thread(error)
@@ -140,7 +138,8 @@ def ending(
         _transactions.check_committed("done-before-commit", event="a job ends")
     try:
         with _grants.ending(run):
-            yield run.end(failure, is_cancelled or _is_stop(error), is_due_to_loss=_is_due_to_loss(error))
+            is_due_to_loss = is_cancelled_by_loss or _is_due_to_loss(error)
+            yield run.end(failure, is_cancelled or _is_stop(error), is_due_to_loss=is_due_to_loss)
     except LeaseholdError as problem:
         is_exit_of_child = error is not None and isinstance(problem, ForkedLease)
         if failure is None and not is_exit_of_child:

@@ -56,10 +56,18 @@ def _cancellations() -> int:
     return 0
 
 
-async def _watched(run: _native.JobRun, job: Callable[[JobRun], Awaitable[_R]]) -> _R:
+async def _end(
+    run: _native.JobRun, error: BaseException | None, watcher: LossWatcher | None, earlier_cancellations: int
+) -> None:
+    """Ends a run whose function raised `error` or returned, and says what has cancelled it meanwhile."""
+    is_cancelled = _cancellations() > earlier_cancellations
+    is_cancelled_by_loss = watcher is not None and watcher.has_cancelled
+    with _jobs.ending(run, error, is_cancelled=is_cancelled, is_cancelled_by_loss=is_cancelled_by_loss) as end:
+        await wait(end)
+
+
+async def _watched(lease: JobRun, watcher: LossWatcher, job: Callable[[JobRun], Awaitable[_R]]) -> _R:
     """Awaits a job. A loss cancels it, and is raised as `LeaseLost`."""
-    lease = JobRun(run)
-    watcher = LossWatcher(lease, "cancel")
     try:
         result = job(lease)
         value = check_result(await result if inspect.isawaitable(result) else result)
@@ -76,13 +84,16 @@ async def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun],
     """Runs a job in a transaction, whose end also ends a run that has succeeded."""
     earlier_cancellations = _cancellations()
     work = None
+    watcher = None
     try:
         link = db.async_link()
         work = Work(link, name=run.name)
         if (skipped := await link.run(open_job(work, run, db))) is not None:
             return skipped
         try:
-            value = await _watched(run, job)
+            lease = JobRun(run)
+            watcher = LossWatcher(lease, "cancel")
+            value = await _watched(lease, watcher, job)
         except GeneratorExit:
             work.abandon()
             raise
@@ -100,8 +111,7 @@ async def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun],
                 await clean_up(work, error)
         finally:
             if work is None or not work.has_succeeded:
-                with _jobs.ending(run, error, is_cancelled=_cancellations() > earlier_cancellations) as end:
-                    await wait(end)
+                await _end(run, error, watcher, earlier_cancellations)
         raise
     return Ran(value)
 
@@ -176,12 +186,10 @@ class Job:
         except BaseException as error:
             own_error = error if watcher is None else watcher.stop(error)
             # The function may have turned a cancellation into another exception.
-            with _jobs.ending(run, own_error, is_cancelled=_cancellations() > earlier_cancellations) as end:
-                await wait(end)
+            await _end(run, own_error, watcher, earlier_cancellations)
             raise
         # The function may have swallowed a cancellation.
-        with _jobs.ending(run, None, is_cancelled=_cancellations() > earlier_cancellations) as end:
-            await wait(end)
+        await _end(run, None, watcher, earlier_cancellations)
         return Ran(value)
 
     async def forget(self) -> bool:

@@ -109,6 +109,11 @@ class LossWatcher:
             if lost.reason != "released" and task.cancel():
                 self._cancelled = task
 
+    @property
+    def has_cancelled(self) -> bool:
+        """Whether a loss has cancelled the task."""
+        return self._cancelled is not None
+
     def stop(self, body_error: BaseException | None) -> BaseException | None:
         """Stops watching. Returns `body_error`, or `None` if that is only this watcher's cancellation."""
         if self._watcher is not None and not self._watcher.get_loop().is_closed():

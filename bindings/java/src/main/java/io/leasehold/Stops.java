@@ -15,10 +15,10 @@ final class Stops {
         return hasCause(failure, InterruptedException.class);
     }
 
-    /** Returns whether work may have thrown this because it was told of a lost lease, by a check or an interrupt. */
+    /** Returns whether work may have thrown this because a check, a fence or an interrupt told it of a loss. */
     static boolean mayBeLoss(Throwable failure) {
-        return hasCause(failure, LeaseLostException.class) || isInterrupt(failure)
-                || hasCause(failure, ClosedByInterruptException.class);
+        return hasCause(failure, LeaseLostException.class) || hasCause(failure, StaleTokenException.class)
+                || isInterrupt(failure) || hasCause(failure, ClosedByInterruptException.class);
     }
 
     private static boolean hasCause(Throwable failure, Class<? extends Throwable> type) {

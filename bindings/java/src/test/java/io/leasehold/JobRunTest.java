@@ -145,6 +145,22 @@ class JobRunTest extends WithClients {
     }
 
     @Test
+    void aLossIsRecordedUnlessTheWorkThenFailsByItself() throws Exception {
+        Job job = client.job("x").ttl(SHORT).waitFor(TIMEOUT);
+        for (Exception thrown : List.of(new IOException(new LeaseLostException("lost")),
+                new StaleTokenException("refused"), new IOException())) {
+            assertThrows(LeaseLostException.class, () -> job.run(run -> {
+                other.breakLease("x", run.check());
+                while (!Thread.interrupted()) {
+                    LockSupport.park();
+                }
+                throw thrown;
+            }));
+        }
+        assertThat(history("x")).containsExactly("broken", "broken", "failed java.io.IOException");
+    }
+
+    @Test
     void aLossInterruptsAnAsyncJob() throws Exception {
         CompletableFuture<JobResult<Object>> future = client.job("x").ttl(SHORT).runAsync(run -> {
             other.breakLease("x", run.check());
