@@ -56,18 +56,22 @@ def a_retry_without_a_standby_waits_out_an_outage(scene: Scene) -> object:
 
 # Leases that expire as the work ends.
 
+ENDS_BY_ITSELF = 'on_lost = "ignore"'
+"""Otherwise a `run` that wakes may see the loss before its command's exit, and count the command as stopped."""
+
 
 @row(["failed"])
 def work_that_fails_by_itself_is_recorded_as_failed_although_its_lease_has_expired(scene: Scene) -> object:
+    scene.configure(ENDS_BY_ITSELF)
     scene.end_expired(scene.enter("job", period=PERIOD, ttl=SHORT), "fail")
     return scene.history()
 
 
-@row((["lost"], "done"))
+@row("done")
 def a_success_keeps_its_start_marker_although_its_lease_has_expired(scene: Scene) -> object:
-    scene.configure('once_after = "start"\non_fail = "release"')
+    scene.configure(f'{ENDS_BY_ITSELF}\nonce_after = "start"\non_fail = "release"')
     scene.end_expired(scene.enter("job", period=PERIOD, ttl=SHORT), "succeed")
-    return scene.history(), scene.run("job", period=PERIOD)
+    return scene.run("job", period=PERIOD)
 
 
 @row(["lost"], only=SCHEDULERS)
