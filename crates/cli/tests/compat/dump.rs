@@ -25,13 +25,13 @@ pub(crate) fn save(kind: Kind, fixture: &Fixture) -> String {
 pub(crate) fn load(kind: Kind, fixture: &Fixture, dump: &str) {
     let values = dump.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     match kind {
-        Kind::Sqlite | Kind::Mysql => execute(kind, fixture, dump),
-        Kind::Postgres => {
-            // `psql` gets its statements in one argument, which Linux limits to 128 KiB.
+        Kind::Sqlite => execute(kind, fixture, dump),
+        Kind::Postgres | Kind::Mysql => {
+            // The client program gets its statements in one argument, which Linux limits to 128 KiB.
             let (schema, rows) = dump.split_at(dump.find("INSERT INTO leasehold_").unwrap());
             execute(kind, fixture, schema);
-            for batch in rows.lines().collect::<Vec<_>>().chunks(100) {
-                execute(kind, fixture, &batch.join("\n"));
+            for batch in rows.split_inclusive(";\n").collect::<Vec<_>>().chunks(100) {
+                execute(kind, fixture, &batch.concat());
             }
         }
         Kind::Redis => {

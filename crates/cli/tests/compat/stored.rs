@@ -10,12 +10,17 @@ mod epoch;
 mod export;
 mod idempotent;
 mod jobs;
+mod lines;
+mod notes;
+mod once;
 mod output;
 mod past;
 mod sharers;
 mod skips;
+mod sweeps;
 mod times;
 mod triggers;
+mod unsent;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -187,8 +192,13 @@ fn block_on(work: impl Future<Output = ()>) {
 
 /// Starts `leasehold cron` with these lines, in UTC.
 fn start_scheduler(store: &Store, lines: &str, flags: &[&str]) -> Process {
-    store.fixture.write("crontab", &format!("CRON_TZ=UTC\n{lines}\n"));
-    Process::spawn(store.leasehold(&["cron", "crontab"]).args(flags))
+    start_scheduler_of("crontab", store, lines, flags)
+}
+
+/// Schedulers that run at the same time need a `file` each.
+fn start_scheduler_of(file: &str, store: &Store, lines: &str, flags: &[&str]) -> Process {
+    store.fixture.write(file, &format!("CRON_TZ=UTC\n{lines}\n"));
+    Process::spawn(store.leasehold(&["cron", file]).args(flags))
 }
 
 fn stop_scheduler(scheduler: Process) {
@@ -221,6 +231,10 @@ fn check(release: Version, target: Target) {
     store.load(contents);
 
     // What counts only in the current period comes first.
+    if release >= Version::V0_1_6 {
+        notes::check(&store);
+        once::check_period(&store);
+    }
     if release >= Version::V0_1_3 {
         attempts::check_periods(&store);
     }
@@ -251,6 +265,7 @@ fn check(release: Version, target: Target) {
     check_lease(&store, LeaseTicket::from_bytes(ticket.as_bytes()).unwrap());
     if release > Version::V0_1_0 {
         clients::check(&store, &kept);
+        once::check_key(&store);
     }
     if release >= Version::V0_1_3 {
         attempts::check(&store);
@@ -271,6 +286,12 @@ fn check(release: Version, target: Target) {
         crontabs::check(&store, || triggers::check(&store));
     } else if release == Version::V0_1_4 {
         triggers::check(&store);
+    }
+    if release >= Version::V0_1_6 {
+        entries::check_series(&store);
+        lines::check(&store);
+        sweeps::check(&store);
+        unsent::check(&store);
     }
     if release >= Version::V0_1_2 {
         let webhook = Webhook::start();
@@ -314,6 +335,8 @@ fn record(target: Target) {
     let began = now_within_one_hour();
     past::record_earlier(&store);
     edits::record_earlier(&store);
+    let waiting = notes::record_earlier(&store);
+    sweeps::record_earlier(&store);
     let earlier = began..Timestamp::now();
     past::record(&store);
     epoch::record(&store);
@@ -339,6 +362,11 @@ fn record(target: Target) {
     drop(service);
     jobs::record(&store);
     entries::record(&store);
+    entries::record_series(&store);
+    lines::record(&store);
+    unsent::record(&store);
+    once::record_key(&store);
+    sweeps::record(&store);
 
     if store.has_counter() {
         report(&store, "counter", &[]);
@@ -351,11 +379,15 @@ fn record(target: Target) {
         report(&store, name, flags);
     }
     attempts::record_periods(&store);
+    once::record_period(&store);
+    notes::record(&store, waiting);
     kept["db"] = db::record(&store);
     let ended = Timestamp::now();
     assert!(ended.duration_since(started).as_secs() < 30, "the dump would not fit into one period");
     assert_eq!(began.as_second() / 3600, ended.as_second() / 3600, "the dump would not fit into one hour");
     let contents = backdate(&store.save(), &earlier, past::AGE);
+    // An unsent notification names its store, which for SQLite is in the test's directory.
+    let contents = contents.replace(store.fixture.path("").to_str().unwrap(), "/var/lib/leasehold/");
     std::fs::write(store.file(LATEST), format!("{ended}\n{ticket}\n{kept}\n{contents}\n")).unwrap();
 }
 
@@ -410,7 +442,8 @@ release!(#[cfg_attr(xtask, tier(full))] data_of_0_1_1_still_counts: V0_1_1);
 release!(#[cfg_attr(xtask, tier(full))] data_of_0_1_2_still_counts: V0_1_2);
 release!(#[cfg_attr(xtask, tier(full))] data_of_0_1_3_still_counts: V0_1_3);
 release!(#[cfg_attr(xtask, tier(full))] data_of_0_1_4_still_counts: V0_1_4);
-release!(data_of_0_1_5_still_counts: V0_1_5);
+release!(#[cfg_attr(xtask, tier(full))] data_of_0_1_5_still_counts: V0_1_5);
+release!(data_of_0_1_6_still_counts: V0_1_6);
 
 mod record {
     use super::*;

@@ -12,12 +12,13 @@ pub(crate) enum Version {
     V0_1_3,
     V0_1_4,
     V0_1_5,
+    V0_1_6,
     Current,
 }
 
 impl Version {
-    pub(crate) const RELEASES: [Self; 6] =
-        [Self::V0_1_0, Self::V0_1_1, Self::V0_1_2, Self::V0_1_3, Self::V0_1_4, Self::V0_1_5];
+    pub(crate) const RELEASES: [Self; 7] =
+        [Self::V0_1_0, Self::V0_1_1, Self::V0_1_2, Self::V0_1_3, Self::V0_1_4, Self::V0_1_5, Self::V0_1_6];
 
     /// The commit of a release.
     pub(crate) fn name(self) -> &'static str {
@@ -28,6 +29,7 @@ impl Version {
             Self::V0_1_3 => "858e688e",
             Self::V0_1_4 => "4a380eb3",
             Self::V0_1_5 => "a41cfafe",
+            Self::V0_1_6 => "4abf5a16",
             Self::Current => "current",
         }
     }
@@ -46,6 +48,11 @@ impl Version {
     /// The program that exports leases with the library of a release, since 0.1.2.
     pub(crate) fn exporter(self) -> PathBuf {
         built(&format!("examples/compat-export-{}", self.name()))
+    }
+
+    /// The program that marks keys and periods with `once` and `once_per` of a release.
+    pub(crate) fn once(self) -> PathBuf {
+        built(&format!("examples/compat-once-{}", self.name()))
     }
 }
 

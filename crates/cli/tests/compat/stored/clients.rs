@@ -1,6 +1,6 @@
 //! What the library and the HTTP service left in a store. Dumps have this since 0.1.1.
 
-use leasehold::{JobOutcome, LeaseTicket, Skip};
+use leasehold::LeaseTicket;
 use serde_json::{Value, json};
 
 use super::{LATEST, Store, Target, report};
@@ -19,7 +19,6 @@ const ACQUIRES: [(&str, &[&str], &str); 6] = [
 
 /// Returns the ticket and the handles, which the clients keep.
 pub(super) fn record(store: &Store) -> Value {
-    store.output(&LATEST.client(), &["once", "remembered", "first"]);
     if !store.restores_leases() {
         return json!({});
     }
@@ -35,14 +34,10 @@ pub(super) fn record(store: &Store) -> Value {
 }
 
 pub(super) fn check(store: &Store, kept: &Value) {
-    let client = store.client();
-    match client.job("remembered").key("done").run(|run| run.remember_text("second")).unwrap() {
-        JobOutcome::Skipped(Skip::Done { remembered, .. }) => assert_eq!(remembered.unwrap().text(), "first"),
-        other => panic!("{other:?}"),
-    }
     if !store.restores_leases() {
         return;
     }
+    let client = store.client();
     let is_free =
         |name: &str| client.lock(name).try_acquire().unwrap().map(|lease| lease.release().unwrap()).is_some();
     assert!(!is_free("cooling") && !is_free("kept"));
