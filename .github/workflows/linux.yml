@@ -27,7 +27,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The compatibility tests build earlier releases.
+          # The tests of old and new clients build the latest release.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-go@v6

@@ -25,7 +25,7 @@ const STORES: [&str; 12] = [
 /// Runs the command's sweeps over every store.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "old-and-new builds each release from git history. No other part uses the Redisson layouts, \
+    after_help = "old-and-new builds the latest release from git history. No other part uses the Redisson layouts, \
                   Kubernetes or MongoDB."
 )]
 pub(crate) struct Args {
@@ -49,11 +49,7 @@ pub(crate) fn run(args: &Args) -> Result<bool> {
 
     let tools = Tools::provide(root, target);
     if parts.contains(&"old-and-new") {
-        let case = args.case.as_deref().unwrap_or_default();
-        let named = releases::COMMITS.into_iter().find(|commit| case.contains(commit));
-        for commit in named.map_or(releases::COMMITS.to_vec(), |commit| vec![commit]) {
-            releases::build(&workspace, commit)?;
-        }
+        releases::build(&workspace)?;
         shell::run(
             shell::cargo(&format!("build --profile test {SELECTION} --bin compat-client")).current_dir(root),
         )?;

@@ -23,7 +23,7 @@ pub(crate) const PUBLISHED: &[Part] = &[
     Part { name: "wrappers", run: wrappers::run,
         about: "Compares `leasehold run` with `flock` and other wrappers" },
     Part { name: "list", run: list::run,
-        about: "`leasehold list` of 10,000 locks beside version 0.1.0, and among 5 million other keys" },
+        about: "`leasehold list` of 10,000 locks beside the latest release, and among 5 million other keys" },
     harness!("interop-release", ["interop-release"], Some(90),
         "How soon waiters notice a third-party client's release"),
     harness!("redlock-dead-nodes", ["quorum-dead"], Some(60),

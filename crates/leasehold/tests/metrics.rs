@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leasehold::sim::{InjectedFault, Sim};
-use leasehold::{Metrics, Op, Scheme};
+use leasehold::{
+    Error, Event, Leasehold, LostReason, Metrics, Observer as _, Op, Scheme, StoreError, StoreErrorKind,
+};
 use metrics::{
     Counter, CounterFn, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
@@ -135,4 +137,61 @@ async fn metrics_are_recorded_with_low_cardinality_labels() {
         assert!(all.contains_key(&format!("described {name}")), "{name} has no description");
         assert!(!key.contains("order:") && !key.contains("=x"), "a name in a label: {key}");
     }
+}
+
+/// Returns one event of each kind and outcome. Every duration is two seconds.
+async fn all_events() -> Vec<Event> {
+    let client = Leasehold::memory();
+    let time = Duration::from_secs(2);
+    let lease = client.lock("a").acquire().await.unwrap();
+    let name = || lease.name().clone();
+    let token = lease.token();
+    let error = || Error::from(StoreError::new(StoreErrorKind::Unavailable, Op::Claim, "store"));
+    let refused = |error| Event::NotAcquired { name: name(), waited: time, error };
+    let released = |handed_on| Event::Released { name: name(), token, held: time, handed_on };
+    let mut events = vec![
+        Event::Acquired { name: name(), token, waited: time, remaining: time },
+        refused(client.lock("a").attempt().await.unwrap_err()),
+        refused(client.lock("a").acquire_within(Duration::from_millis(1)).await.unwrap_err()),
+        refused(error()),
+        Event::Renewed { name: name(), token, left: time, remaining: time },
+        Event::RenewalFailed { name: name(), token, error: error(), silent: time, remaining: time },
+        Event::Endangered { name: name(), token, remaining: time },
+        released(false),
+        released(true),
+        Event::ReleaseFailed { name: name(), error: error() },
+        Event::WaitsForItself { name: name(), token, held: time },
+        Event::WithoutStore { name: name(), error: error(), instead: None },
+    ];
+    for reason in [
+        LostReason::Expired,
+        LostReason::Broken,
+        LostReason::Superseded,
+        LostReason::StoreForgot,
+        LostReason::HeldTooLong,
+        LostReason::Released,
+    ] {
+        events.push(Event::Lost { name: name(), token, reason });
+    }
+    for op in
+        [Op::Open, Op::Claim, Op::Wait, Op::Renew, Op::Release, Op::Inspect, Op::List, Op::Ledger, Op::Close]
+    {
+        events.push(Event::Asked { op, name: Some(name()), took: time, error: None });
+    }
+    events
+}
+
+/// Each line has a series, its count, and its sum, which is 0 for a counter. `SNAPSHOTS=overwrite` rewrites the file.
+#[tokio::test]
+async fn series_match_the_snapshot() {
+    let events = all_events().await;
+    let recording = Recording::default();
+    metrics::with_local_recorder(&recording, || {
+        let observer = Metrics::new(Scheme::Memory);
+        events.iter().for_each(|event| observer.on(event));
+    });
+    let all = recording.0.lock().unwrap();
+    let series = all.iter().filter(|(key, _)| !key.starts_with("described "));
+    let lines: Vec<_> = series.map(|(key, (count, sum))| format!("{key} {count} {sum}\n")).collect();
+    snapbox::Assert::new().action_env("SNAPSHOTS").eq(lines.concat(), snapbox::file!["metrics.txt"].raw());
 }

@@ -1,6 +1,6 @@
 //! Exports a lease, or takes one over, as the Python package does. `LEASEHOLD_STORE` names the store.
 //!
-//! It needs the unstable module `leasehold::bindings`, so it is compiled only against releases, since 0.1.2.
+//! It needs the unstable module `leasehold::bindings`, so it is compiled only against the release.
 
 use std::time::Duration;
 

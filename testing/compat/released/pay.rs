@@ -1,6 +1,6 @@
 //! Makes an idempotent call with `db`, and prints its result. `LEASEHOLD_STORE` names the store.
 //!
-//! It is compiled only against releases, since 0.1.4.
+//! It is compiled only against the release.
 
 mod shop;
 

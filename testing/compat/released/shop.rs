@@ -1,4 +1,4 @@
-//! A user's SQLite database for the option `db`. It compiles against 0.1.4 and the current code.
+//! A user's SQLite database for the option `db`. It compiles against the release and the current code.
 
 use std::path::Path;
 

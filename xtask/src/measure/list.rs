@@ -1,4 +1,4 @@
-//! `measure list`: the time and memory that `leasehold list` needs for many locks on Redis, beside version 0.1.0.
+//! `measure list`: the time and memory that `leasehold list` needs for many locks on Redis, beside the latest release.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
@@ -14,13 +14,14 @@ use crate::{Result, releases};
 const LOCKS: usize = 10_000;
 const OTHER_KEYS: usize = 5_000_000;
 const RUNS: usize = 5;
-const MIN_SPEEDUP: f64 = 5.0;
+/// The longest allowed time, as a multiple of the release's.
+const MAX_RATIO: f64 = 1.25;
 const MAX_MEGABYTES: f64 = 50.0;
 
 pub(super) fn run(job: &mut Job) -> Result<bool> {
     let dir = tempfile::tempdir()?;
     let new = job.build_release("leasehold-cli", "leasehold")?;
-    let old = releases::build_optimized(&job.workspace, releases::COMMITS[0])?;
+    let old = releases::build_optimized(&job.workspace)?;
     let Some(mut server) = start_redis(job, dir.path())? else { return Ok(false) };
     let store = format!("redis://127.0.0.1:{}", server.port());
     let [old, new] =
@@ -40,19 +41,19 @@ pub(super) fn run(job: &mut Job) -> Result<bool> {
         after.add(time);
         megabytes = megabytes.max(memory);
     }
-    job.log(&format!("version 0.1.0   {before}"))?;
+    job.log(&format!("latest release  {before}"))?;
     job.log(&format!("this version    {after}"))?;
 
     repeat(server.port(), OTHER_KEYS, "redis.call('SET', 'other:' .. i, 1)")?;
     let (crowded, memory) = list(&new)?;
     server.stop()?;
-    let speedup = before.median().as_secs_f64() / after.median().as_secs_f64();
+    let ratio = after.median().as_secs_f64() / before.median().as_secs_f64();
     let megabytes = megabytes.max(memory);
     job.log(&format!(
-        "in all: {LOCKS} locks {speedup:.1} times as fast (at least {MIN_SPEEDUP}), in {megabytes:.1} MB (under \
-         {MAX_MEGABYTES}), and in {crowded:.1?} among {OTHER_KEYS} other keys"
+        "in all: {LOCKS} locks in {ratio:.2} times the release's time (at most {MAX_RATIO}), in {megabytes:.1} MB \
+         (under {MAX_MEGABYTES}), and in {crowded:.1?} among {OTHER_KEYS} other keys"
     ))?;
-    Ok(speedup >= MIN_SPEEDUP && megabytes < MAX_MEGABYTES)
+    Ok(ratio <= MAX_RATIO && megabytes < MAX_MEGABYTES)
 }
 
 /// Runs a Lua statement on the server for each `i` up to `count`.

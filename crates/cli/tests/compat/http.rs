@@ -1,5 +1,6 @@
-//! Every released route, parameter, JSON key and metric of `leasehold serve` remains.
+//! Snapshots of the routes, parameters, JSON keys and metrics of `leasehold serve`. `SNAPSHOTS=overwrite` rewrites them.
 
+use std::collections::BTreeSet;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -7,13 +8,25 @@ use leasehold_testbed::wait;
 use regex::Regex;
 use serde_json::Value;
 
-use crate::facts::{self, Facts};
+use crate::data;
 use crate::fixture::Fixture;
-use crate::json::collect;
 use crate::service::Service;
 use crate::webhook::Webhook;
 
 const REQUIRED: &str = " is required";
+
+/// The lines of a snapshot.
+type Facts = BTreeSet<String>;
+
+fn to_text(facts: &Facts) -> String {
+    facts.iter().flat_map(|fact| [fact, "\n"]).collect()
+}
+
+#[track_caller]
+fn assert_snapshot(file: &str, facts: &Facts) {
+    let expected = snapbox::Data::read_from(&data(file), None).raw();
+    snapbox::Assert::new().action_env("SNAPSHOTS").eq(to_text(facts), expected);
+}
 
 fn serve(fixture: &Fixture, flags: &[&str]) -> Service {
     let common = ["--allow", "break,pause,output,trigger", "--lead", "leader"];
@@ -22,6 +35,36 @@ fn serve(fixture: &Fixture, flags: &[&str]) -> Service {
 
 fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
     value.as_object().into_iter().flatten()
+}
+
+/// Adds the facts of one schema in the document `root`.
+fn collect(root: &Value, schema: &Value, path: &str, facts: &mut Facts) {
+    let list = |keyword: &str| match schema.get(keyword) {
+        Some(Value::Array(values)) => values.iter().collect(),
+        other => Vec::from_iter(other),
+    };
+    if let Some(target) = schema["$ref"].as_str() {
+        collect(root, root.pointer(target.strip_prefix('#').unwrap()).unwrap(), path, facts);
+    }
+    let types: BTreeSet<&str> = list("type").into_iter().filter_map(Value::as_str).collect();
+    if !types.is_empty() {
+        facts.insert(format!("{path}: {}", Vec::from_iter(types).join(" or ")));
+    }
+    for value in list("enum").into_iter().chain(list("const")) {
+        facts.insert(format!("{path} = {value}"));
+    }
+    for key in list("required") {
+        facts.insert(format!("{path}.{} is always present", key.as_str().unwrap()));
+    }
+    for (key, property) in schema["properties"].as_object().into_iter().flatten() {
+        collect(root, property, &format!("{path}.{key}"), facts);
+    }
+    for item in list("items") {
+        collect(root, item, &format!("{path}[]"), facts);
+    }
+    for alternative in ["allOf", "anyOf", "oneOf"].into_iter().flat_map(list) {
+        collect(root, alternative, path, facts);
+    }
 }
 
 /// What the OpenAPI document states. Schemathesis checks the real responses against it.
@@ -63,19 +106,11 @@ fn openapi() -> Facts {
 }
 
 #[test]
-fn released_routes_keep_their_schemas() {
-    let released = facts::released("http.txt");
-    let mut current = openapi();
-    for fact in current.difference(&released).filter(|fact| fact.ends_with(REQUIRED)) {
-        let route: String = fact.split_inclusive(' ').take(2).collect();
-        assert!(!released.iter().any(|old| old.starts_with(&route)), "new: {fact}");
-    }
-    // An input may become optional.
-    current.extend(released.into_iter().filter(|fact| fact.ends_with(REQUIRED)));
-    facts::assert_remain("http.txt", &current);
+fn routes_and_their_schemas_match_the_snapshot() {
+    assert_snapshot("http.txt", &openapi());
 }
 
-/// Uses every released route.
+/// Uses every route.
 fn use_routes(service: &Service) {
     let granted = service.acquire("a", &[], r#"{"ttl": "10m"}"#);
     assert!(granted.headers.iter().any(|line| line == "lock-name: a"), "{:?}", granted.headers);
@@ -115,7 +150,7 @@ fn use_routes(service: &Service) {
 }
 
 #[test]
-fn released_headers_carry_a_token() {
+fn either_header_carries_a_token() {
     const SECRET: &str = "0123456789abcdef";
     let fixture = Fixture::sqlite();
     let file = fixture.path("tokens.toml");
@@ -132,36 +167,28 @@ fn released_headers_carry_a_token() {
     assert_eq!(["POST /v1/jobs/a/trigger", "POST /v1/jobs/b/trigger"].map(status), [404, 403]);
 }
 
-/// The type of each metric and the labels of each series, once the sampler has found what `is_complete` needs.
-fn metrics(is_complete: impl Fn(&Facts) -> bool) -> Facts {
+/// Returns the type of each metric, and the labels of each series.
+fn metrics(service: &Service) -> Facts {
+    let text = service.request("GET /metrics", &[], "").text(200);
+    // Which requests reach the store, and how they end, depends on timing.
+    let varying = Regex::new(r#"\b(le|op)="[^"]*"(?:(,outcome)="[^"]*")?"#).unwrap();
+    let mut facts = Facts::new();
+    for line in varying.replace_all(&text, "$1$2").lines() {
+        let series = line.split(' ').next().filter(|name| name.starts_with("leasehold_"));
+        facts.extend(line.strip_prefix("# TYPE ").or(series).map(str::to_owned));
+    }
+    facts
+}
+
+#[test]
+fn routes_respond_and_metrics_match_the_snapshot() {
     let fixture = Fixture::sqlite();
     assert_eq!(fixture.run(&["run", "job", "--overdue", "1h", "--", "true"]).code, Some(0));
     let webhook = Webhook::start();
     let service = serve(&fixture, &["--notify-url", &webhook.url()]);
     use_routes(&service);
-    // Which requests reach the store is not promised.
-    let varying = Regex::new(r#"\b(le|op)="[^"]*""#).unwrap();
-    let mut facts = Facts::new();
-    wait::within(wait::TIMEOUT, || {
-        let text = service.request("GET /metrics", &[], "").text(200);
-        for line in varying.replace_all(&text, "$1").lines() {
-            let series = line.split(' ').next().filter(|name| name.starts_with("leasehold_"));
-            facts.extend(line.strip_prefix("# TYPE ").or(series).map(str::to_owned));
-        }
-        is_complete(&facts)
-    });
-    facts
-}
-
-#[test]
-fn released_routes_respond_and_keep_their_metrics() {
-    let released = facts::released("metrics.txt");
-    facts::assert_remain("metrics.txt", &metrics(|current| current.is_superset(&released)));
-}
-
-#[test]
-#[ignore = "adds to the pins; see README.md: cargo test -p leasehold-cli --all-features --test compat -- --ignored record"]
-fn record() {
-    facts::record("http.txt", &openapi());
-    facts::record("metrics.txt", &metrics(|_| false));
+    // A gauge has no series until its first sample.
+    let expected = std::fs::read_to_string(data("metrics.txt")).unwrap();
+    wait::within(wait::TIMEOUT, || to_text(&metrics(&service)) == expected);
+    assert_snapshot("metrics.txt", &metrics(&service));
 }

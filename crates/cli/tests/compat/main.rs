@@ -1,17 +1,13 @@
-//! Pins the promises of each release: its stored data still counts, and its command line, configuration, crontabs, JSON
-//! and HTTP service still work. [README.md](README.md) lists the other pins, and says how the data was recorded.
+//! The data that each release has stored still counts, and its crontabs keep their meaning. It also has a snapshot of the
+//! HTTP service. [README.md](README.md) says what the dumps hold, and how they are recorded.
 #![expect(clippy::unwrap_used, reason = "test helpers fail the test by panicking")]
 
-mod commands;
 mod crontab;
 mod database;
 mod documents;
 mod dump;
-mod facts;
 mod http;
-mod json;
 mod markers;
-mod notifications;
 mod service;
 mod stored;
 mod version;

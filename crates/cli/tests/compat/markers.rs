@@ -1,8 +1,8 @@
-//! Reads and changes the markers and history records that no command shows.
+//! Reads and changes the markers that no command shows.
 
 use std::pin::Pin;
 
-use leasehold::backend::{Ledger, Marker, MarkerKind, Record, RecordId};
+use leasehold::backend::{Ledger, Marker, MarkerKind};
 use leasehold::blocking::Leasehold;
 use leasehold::{LockName, Result};
 
@@ -38,19 +38,6 @@ pub(crate) fn remove(client: &Leasehold, marker: Marker) {
     ask(client, move |ledger| {
         Box::pin(async move { ledger.unmark(marker.kind, &marker.name, &marker.key).await })
     });
-}
-
-/// The oldest is first.
-pub(crate) fn records(client: &Leasehold, name: &str) -> Vec<Record> {
-    let name = LockName::parse(name).unwrap();
-    let found = ask(client, move |ledger| {
-        Box::pin(async move { ledger.records(Some(&name), RecordId::default(), 100).await })
-    });
-    found.into_iter().map(|(_, record)| record).collect()
-}
-
-pub(crate) fn record(client: &Leasehold, record: Record) {
-    ask(client, move |ledger| Box::pin(async move { ledger.record(&record).await }));
 }
 
 /// Makes the servers of a namespace believe that the store has lost its data. `prefix` is empty or ends with a colon.

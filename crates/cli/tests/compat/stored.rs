@@ -15,6 +15,7 @@ mod notes;
 mod once;
 mod output;
 mod past;
+mod release;
 mod sharers;
 mod skips;
 mod sweeps;
@@ -34,6 +35,7 @@ use leasehold_testbed::servers::mongodb::MongoDb;
 use leasehold_testbed::servers::or_skip;
 use serde_json::Value;
 
+use self::release::Release;
 use self::times::{backdate, now_within_one_hour, shift};
 use crate::documents::Documents;
 use crate::fixture::{Finished, Fixture, Kind, Process, binary};
@@ -55,9 +57,6 @@ const MARKERS: [(&str, &[&str]); 6] = [
 const COUNTER: u64 = 8_000_000_000_000_000;
 /// The timeout of a request to the store, which outlasts the stalls of a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The release that `record` writes the dumps of.
-const LATEST: Version = Version::RELEASES[Version::RELEASES.len() - 1];
 
 /// What one dump of a release is of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,13 +92,13 @@ impl Store {
         Some(Self { target, url: fixture.url() + options, fixture, documents: None })
     }
 
-    fn file(&self, release: Version) -> PathBuf {
+    fn file(&self, commit: &str) -> PathBuf {
         let name = match self.target {
             Target::Plain(kind) => format!("{kind:?}"),
             Target::Layout(name) => name.to_owned(),
             Target::Kubernetes | Target::MongoDb => format!("{:?}", self.target),
         };
-        data(&format!("{}/{}.txt", release.name(), name.to_lowercase()))
+        data(&format!("{commit}/{}.txt", name.to_lowercase()))
     }
 
     fn restores_leases(&self) -> bool {
@@ -219,30 +218,30 @@ fn report(store: &Store, name: &str, flags: &[&str]) -> Value {
     serde_json::from_str(&store.fixture.read("report")).unwrap()
 }
 
-fn check(release: Version, target: Target) {
+fn check(release: Release, target: Target) {
     let Some(store) = Store::start(target) else { return };
-    let text = std::fs::read_to_string(store.file(release)).unwrap();
+    let text = std::fs::read_to_string(store.file(release.commit())).unwrap();
     let (recorded, rest) = text.split_once('\n').unwrap();
     let rest = shift(rest, recorded.parse().unwrap(), now_within_one_hour());
     let (ticket, rest) = rest.split_once('\n').unwrap();
     let (kept, contents) =
-        if release == Version::V0_1_0 { ("{}", rest) } else { rest.split_once('\n').unwrap() };
+        if release == Release::V0_1_0 { ("{}", rest) } else { rest.split_once('\n').unwrap() };
     let kept: Value = serde_json::from_str(kept).unwrap();
     store.load(contents);
 
     // What counts only in the current period comes first.
-    if release >= Version::V0_1_6 {
+    if release >= Release::V0_1_6 {
         notes::check(&store);
         once::check_period(&store);
     }
-    if release >= Version::V0_1_3 {
+    if release >= Release::V0_1_3 {
         attempts::check_periods(&store);
     }
-    if release >= Version::V0_1_4 {
+    if release >= Release::V0_1_4 {
         db::check(&store, release, &kept["db"]);
         skips::check(&store);
     }
-    if release >= Version::V0_1_5 {
+    if release >= Release::V0_1_5 {
         edits::check(&store);
     }
     for (name, flags) in MARKERS {
@@ -263,11 +262,11 @@ fn check(release: Version, target: Target) {
     assert_eq!(runs.iter().map(|run| run["exit_code"].clone()).collect::<Vec<_>>(), [0, 3, 0], "{runs:?}");
 
     check_lease(&store, LeaseTicket::from_bytes(ticket.as_bytes()).unwrap());
-    if release > Version::V0_1_0 {
+    if release > Release::V0_1_0 {
         clients::check(&store, &kept);
         once::check_key(&store);
     }
-    if release >= Version::V0_1_3 {
+    if release >= Release::V0_1_3 {
         attempts::check(&store);
         idempotent::check(&store);
         past::check(&store);
@@ -275,28 +274,28 @@ fn check(release: Version, target: Target) {
         attempts::check_handle(&store, &service, &kept["attempt"]);
         idempotent::check_handle(&service, &kept["idempotent"]);
     }
-    if release >= Version::V0_1_4 {
+    if release >= Release::V0_1_4 {
         attempts::check_limit(&store);
         output::check(&store);
         sharers::check(&store);
     }
-    if release >= Version::V0_1_5 {
+    if release >= Release::V0_1_5 {
         entries::check(&store);
         // Both checks wait five seconds for a scheduler, so they overlap.
         crontabs::check(&store, || triggers::check(&store));
-    } else if release == Version::V0_1_4 {
+    } else if release == Release::V0_1_4 {
         triggers::check(&store);
     }
-    if release >= Version::V0_1_6 {
+    if release >= Release::V0_1_6 {
         entries::check_series(&store);
         lines::check(&store);
         sweeps::check(&store);
         unsent::check(&store);
     }
-    if release >= Version::V0_1_2 {
+    if release >= Release::V0_1_2 {
         let webhook = Webhook::start();
         let _service = jobs::check(&store, release, &webhook);
-        if release >= Version::V0_1_3 {
+        if release >= Release::V0_1_3 {
             epoch::check(&store, &webhook);
         }
         export::check(&store, &kept["exported"]);
@@ -330,7 +329,7 @@ fn check_lease(store: &Store, ticket: LeaseTicket) {
 }
 
 fn record(target: Target) {
-    assert_eq!(binary(), LATEST.binary(), "LEASEHOLD_TEST_BINARY must name the latest release");
+    assert_eq!(binary(), Version::Released.binary(), "LEASEHOLD_TEST_BINARY must name the latest release");
     let store = Store::start(target).unwrap();
     let began = now_within_one_hour();
     past::record_earlier(&store);
@@ -352,7 +351,7 @@ fn record(target: Target) {
     report(&store, "history", &[]);
     assert_eq!(store.run(&["run", "history", "-c", "exit 3"]).code, Some(3));
     let token = store.run(&["acquire", "held", "--ttl", "10m", "--note", "import"]).stdout;
-    let ticket = store.output(&LATEST.client(), &["find", "held", token.trim()]);
+    let ticket = store.output(&Version::Released.client(), &["find", "held", token.trim()]);
     let mut kept = clients::record(&store);
     kept["exported"] = export::record(&store);
     let service = store.serve(&[]);
@@ -388,7 +387,8 @@ fn record(target: Target) {
     let contents = backdate(&store.save(), &earlier, past::AGE);
     // An unsent notification names its store, which for SQLite is in the test's directory.
     let contents = contents.replace(store.fixture.path("").to_str().unwrap(), "/var/lib/leasehold/");
-    std::fs::write(store.file(LATEST), format!("{ended}\n{ticket}\n{kept}\n{contents}\n")).unwrap();
+    std::fs::write(store.file(Version::Released.name()), format!("{ended}\n{ticket}\n{kept}\n{contents}\n"))
+        .unwrap();
 }
 
 /// Declares a test for each store that the named release has. Each test calls `test` with its target.
@@ -428,7 +428,7 @@ macro_rules! release {
             use super::*;
 
             fn test(target: Target) {
-                check(Version::$release, target);
+                check(Release::$release, target);
             }
 
             store_tests!($release);

@@ -1,4 +1,4 @@
-//! A webhook that accepts the notifications of `leasehold serve`.
+//! A webhook that accepts the notifications of `leasehold serve`, and returns their bodies.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
@@ -8,12 +8,6 @@ use leasehold_testbed::wait;
 use serde_json::Value;
 
 pub(crate) struct Webhook(TcpListener);
-
-pub(crate) struct Notification {
-    /// The request line and the headers, in lower case.
-    pub(crate) head: Vec<String>,
-    pub(crate) body: Value,
-}
 
 impl Webhook {
     pub(crate) fn start() -> Self {
@@ -27,25 +21,25 @@ impl Webhook {
     }
 
     /// Accepts notifications until one is about this job.
-    pub(crate) fn next_of(&self, job: &str) -> Notification {
+    pub(crate) fn next_of(&self, job: &str) -> Value {
         self.next_with("/job/name", job)
     }
 
     /// Accepts notifications until one has this value at the JSON pointer.
-    pub(crate) fn next_with(&self, pointer: &str, value: &str) -> Notification {
+    pub(crate) fn next_with(&self, pointer: &str, value: &str) -> Value {
         loop {
             let notification = self.accept();
-            if notification.body.pointer(pointer).is_some_and(|found| found == value) {
+            if notification.pointer(pointer).is_some_and(|found| found == value) {
                 return notification;
             }
         }
     }
 
-    pub(crate) fn accept(&self) -> Notification {
+    pub(crate) fn accept(&self) -> Value {
         self.accept_within(wait::TIMEOUT)
     }
 
-    pub(crate) fn accept_within(&self, timeout: Duration) -> Notification {
+    pub(crate) fn accept_within(&self, timeout: Duration) -> Value {
         let mut accepted = None;
         let has_arrived = wait::within(timeout, || {
             accepted = self.0.accept().ok();
@@ -61,6 +55,6 @@ impl Webhook {
         let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
         let body = serde_json::from_reader(reader.take(length.parse().unwrap())).unwrap();
         stream.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n").unwrap();
-        Notification { head, body }
+        body
     }
 }

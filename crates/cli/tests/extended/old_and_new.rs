@@ -1,4 +1,4 @@
-//! Each release and the current code share each store, as in a half-upgraded fleet.
+//! The latest release and the current code share each store, as in a half-upgraded fleet.
 
 mod alerts;
 mod crontabs;
@@ -8,10 +8,8 @@ mod http;
 mod library;
 mod scheduler;
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use leasehold::bindings::IgnorePoison as _;
 use leasehold_testbed::wait;
 
 use crate::backend::{Backend, Store};
@@ -25,13 +23,17 @@ sweep!(6 at once on kubernetes: Kubernetes, mongodb: MongoDb);
 
 const SHORT_JOB: &str = "sh job $$ & sleep 0.05; touch $$.stop; wait";
 
+/// Each version acts first once.
+const ORDERS: [(Version, Version); 2] =
+    [(Version::Released, Version::Current), (Version::Current, Version::Released)];
+
 impl Version {
     fn spawn<'a>(self, sandbox: &'a Sandbox, line: &str) -> Running<'a> {
         sandbox.start(&mut sandbox.command_line(self.binary(), line))
     }
 }
 
-/// Values of `--once` and `--tz`, including those whose marker key has changed.
+/// Values of `--once` and `--tz`.
 const PERIODS: [&[&str]; 10] = [
     &["order-17"],
     &["hourly"],
@@ -47,115 +49,78 @@ const PERIODS: [&[&str]; 10] = [
 
 fn cases(backend: &Backend) -> Vec<Case> {
     let store = backend.store;
-    let oldest = match store {
-        Store::Kubernetes | Store::MongoDb => Version::V0_1_2,
-        Store::Redisson | Store::RedissonFenced => Version::V0_1_1,
-        Store::Sqlite
-        | Store::Redis
-        | Store::Redlock
-        | Store::Etcd
-        | Store::Zookeeper
-        | Store::Postgres
-        | Store::MariaDb
-        | Store::MySql => Version::V0_1_0,
-    };
-    // A selection that names a release needs no other to be built.
-    let selection = crate::runner::selection();
-    let named = Version::RELEASES.into_iter().find(|release| selection.contains(release.name()));
-    let oldest = oldest.max(named.unwrap_or(oldest));
-    // Later versions have to accept the tables of the oldest. 0.1.0 cannot create them on MySQL 9.6.
-    let creator = if store == Store::MySql { oldest.max(Version::V0_1_1) } else { oldest };
-    // On SQLite, each case creates its own file.
+    // The current code has to accept the release's tables. On SQLite, each case creates its own file.
     if store != Store::Sqlite {
-        creator.spawn(&Sandbox::new(backend, "setup"), "run NAME -- true").exits(0);
+        Version::Released.spawn(&Sandbox::new(backend, "setup"), "run NAME -- true").exits(0);
     }
 
-    let mut cases = Vec::new();
-    for release in Version::RELEASES.into_iter().filter(|release| *release >= oldest) {
-        cases.push(Case::new(format!("contention, {}", release.name()), move |sandbox| {
-            let _turn = contention_turn();
-            contention(sandbox, release);
-        }));
-        let queued: &[&str] = if store.has_queue() { &["fair", "semaphore"] } else { &[] };
-        for primitive in [&["mutex", "blocking", "multi", "leader"], queued].concat() {
-            let label = format!("library contention, {primitive}, {}", release.name());
-            cases.push(Case::new(label, move |sandbox| {
-                let _turn = contention_turn();
-                library::contention(sandbox, primitive, release);
-            }));
-        }
-        cases.extend(in_turn(store, release, Version::Current));
-        cases.extend(in_turn(store, Version::Current, release));
-        if release >= Version::V0_1_3 {
-            cases.extend(scheduler::cases(store, release));
-        }
-        if release >= Version::V0_1_5 {
-            cases.extend(alerts::cases(release));
-        }
-        if release >= Version::V0_1_4 {
-            let label = format!("remembered forever, {}", release.name());
-            cases.push(Case::new(label, move |sandbox| db::forever(sandbox, release)));
-        }
+    let mut cases = vec![
+        Case::new("contention", contention),
+        Case::new("remembered forever", db::forever),
+        Case::new("library, key of once", library::key_of_once),
+        Case::new("library, period of once_per", library::period_of_once_per),
+    ];
+    let queued: &[&str] = if store.has_queue() { &["fair", "semaphore"] } else { &[] };
+    for primitive in [&["mutex", "blocking", "multi", "leader"], queued].concat() {
+        let label = format!("library contention, {primitive}");
+        cases.push(Case::new(label, move |sandbox| library::contention(sandbox, primitive)));
     }
+    for (first, second) in ORDERS {
+        cases.extend(in_turn(store, first, second));
+    }
+    cases.extend(scheduler::cases(store));
+    cases.extend(alerts::cases());
     cases
 }
 
 /// The cases in which one version acts after the other.
 fn in_turn(store: Store, first: Version, second: Version) -> Vec<Case> {
-    let has_service = first.min(second) >= Version::V0_1_1;
-    let has_ledger = first.min(second) >= Version::V0_1_1 || store != Store::Redlock;
-    let has_idempotency = has_service && store.has_queue() && store != Store::Zookeeper;
-    let has_jobs = first.min(second) >= Version::V0_1_2;
-    let has_attempts = first.min(second) >= Version::V0_1_3;
-    let has_named_crontabs = first.min(second) >= Version::V0_1_5;
     let label = |what: &str| format!("{what}, {} then {}", first.name(), second.name());
     let mut cases = Vec::new();
-    let mut add = |what: &str, is_supported: bool, body: fn(&Sandbox, Version, Version)| {
-        cases.extend(
-            is_supported.then(|| Case::new(label(what), move |sandbox| body(sandbox, first, second))),
-        );
+    let mut add = |what: &str, body: fn(&Sandbox, Version, Version)| {
+        cases.push(Case::new(label(what), move |sandbox| body(sandbox, first, second)));
     };
-    add("holder", true, holder);
-    add("script lease", true, script_lease);
-    add("cooldown", has_ledger, cooldown);
-    add("pause", has_ledger, pause);
-    add("history", has_ledger, history);
-    add("list of jobs", has_jobs, list_of_jobs);
-    add("attempts", has_attempts, attempts);
-    add("scheduler, deployment of a named crontab", has_named_crontabs, crontabs::deployment);
-    add("export", has_jobs && store.has_transfers(), export::ticket);
-    add("library holder", true, library::holder);
-    add("library ticket", true, library::ticket);
-    add("library readers", store.has_queue(), library::readers);
-    add("library semaphore", store.has_queue(), library::semaphore);
-    add("library once", has_ledger, library::once);
-    add("HTTP handle", has_service, http::handle);
-    add("HTTP once", has_service, http::once);
-    add("HTTP job", has_jobs, http::job);
-    add("HTTP attempt", has_attempts, http::attempt);
-    add("HTTP result", has_attempts, http::result);
-    add("HTTP Idempotency-Key", has_idempotency, http::idempotency_key);
-    for period in PERIODS.into_iter().filter(|_| has_ledger) {
+    add("holder", holder);
+    add("script lease", script_lease);
+    add("cooldown", cooldown);
+    add("pause", pause);
+    add("history", history);
+    add("list of jobs", list_of_jobs);
+    add("attempts", attempts);
+    add("scheduler, deployment of a named crontab", crontabs::deployment);
+    add("library holder", library::holder);
+    add("library ticket", library::ticket);
+    add("library call", library::call);
+    add("library job", library::job);
+    add("HTTP handle", http::handle);
+    add("HTTP once", http::once);
+    add("HTTP job", http::job);
+    add("HTTP attempt", http::attempt);
+    add("HTTP result", http::result);
+    if store.has_transfers() {
+        add("export", export::ticket);
+    }
+    if store.has_queue() {
+        add("library readers", library::readers);
+        add("library semaphore", library::semaphore);
+    }
+    if store.has_queue() && store != Store::Zookeeper {
+        add("HTTP Idempotency-Key", http::idempotency_key);
+    }
+    for period in PERIODS {
         let label = label(&format!("--once {}", period.join(" ")));
         cases.push(Case::new(label, move |sandbox| once(sandbox, period, first, second)));
     }
     cases
 }
 
-/// Contention cases run one at a time. 0.1.0 starts its command on the short grant that follows a wait, and loses the
-/// lease if the processors are too busy to renew it.
-fn contention_turn() -> MutexGuard<'static, ()> {
-    static TURN: Mutex<()> = Mutex::new(());
-    TURN.lock().ignore_poison()
-}
-
-fn contention(sandbox: &Sandbox, release: Version) {
+fn contention(sandbox: &Sandbox) {
     const ROUNDS: usize = 8;
     let script = format!(
         "for round in $(seq {ROUNDS}); do \"$0\" run {} --wait 50s -c '{SHORT_JOB}' || exit; done",
         sandbox.name
     );
-    let workers = [release, Version::Current, release, Version::Current]
+    let workers = [Version::Released, Version::Current, Version::Released, Version::Current]
         .map(|version| sandbox.start(sandbox.command("sh").args(["-c", &script]).arg(version.binary())));
     for worker in workers {
         worker.exits(0);
@@ -168,6 +133,13 @@ fn wait_until_queued(sandbox: &Sandbox) {
     wait::until("the waiter is queued", || {
         !sandbox.store.has_queue() || sandbox.inspect().waiters.len() == 1
     });
+}
+
+/// Every period here starts on a full hour, so the runs of a case must fall within one.
+fn wait_out_the_full_hour() {
+    while jiff::Timestamp::now().as_second() % 3600 > 3540 {
+        std::thread::sleep(Duration::from_secs(1));
+    }
 }
 
 fn assert_tokens_rise(sandbox: &Sandbox) {
@@ -248,10 +220,7 @@ fn attempts(sandbox: &Sandbox, first: Version, second: Version) {
 }
 
 fn once(sandbox: &Sandbox, period: &[&str], first: Version, second: Version) {
-    // Every period here starts on a full hour, so both runs must fall within one.
-    while jiff::Timestamp::now().as_second() % 3600 > 3540 {
-        std::thread::sleep(Duration::from_secs(1));
-    }
+    wait_out_the_full_hour();
     sandbox.stop("all");
     for version in [first, second, first] {
         let mut command = sandbox.command_line(version.binary(), "run NAME --busy fail --once");

@@ -39,14 +39,9 @@ fn capture_panics() {
     PANIC.set(Some(String::new()));
 }
 
-/// `LEASEHOLD_TEST_CASE` selects the cases whose label contains it.
-pub(crate) fn selection() -> String {
-    std::env::var("LEASEHOLD_TEST_CASE").unwrap_or_default()
-}
-
-/// Runs the selected cases.
+/// Runs the cases whose label contains the text of `LEASEHOLD_TEST_CASE`.
 pub(crate) fn run(backend: &Backend, concurrency: usize, mut cases: Vec<Case>) {
-    let filter = selection();
+    let filter = std::env::var("LEASEHOLD_TEST_CASE").unwrap_or_default();
     cases.retain(|case| case.label.contains(&filter));
     let total = cases.len();
     let queue = Mutex::new(cases.into_iter().enumerate());

@@ -1,11 +1,11 @@
-//! A library client for the mixed-version tests. It is compiled against every release, so it uses only the first
-//! release's API. `LEASEHOLD_STORE` names the store.
-#![warn(clippy::all, clippy::unwrap_used, dead_code)]
+//! A library client for the tests of old and new clients. It is compiled against the latest release and against the
+//! current code. `LEASEHOLD_STORE` names the store.
 
+use std::convert::Infallible;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use leasehold::{JobOutcome, LeaseTicket, Leasehold, Skip, Token, blocking};
+use leasehold::{Code, JobOutcome, LeaseTicket, Leasehold, Token, blocking};
 use tokio::task::{JoinSet, spawn_blocking};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -14,7 +14,8 @@ const WAIT: Duration = Duration::from_secs(50);
 const USAGE: &str = "\
 run PRIMITIVE NAME TASKS ROUNDS SCRIPT   runs a shell script under the lock, in each round of each task
 try NAME                                 exits with 75 if the lock is busy
-once NAME TEXT                           prints the text that the job's only run remembered
+call KEY TEXT                            prints the result of the key's only call, or `no result`
+job NAME PERIOD                          prints `ran` or `skipped`
 keep NAME                                leaves the lock held, and prints the ticket
 find NAME TOKEN                          prints the ticket of a lease
 release TICKET                           resumes a lease and releases it";
@@ -46,12 +47,15 @@ async fn main() -> Result<ExitCode> {
             Some(lease) => lease.release().await?,
             None => code = ExitCode::from(75),
         },
-        ["once", name, text] => {
-            match client.job(name).key("done").run(async |run| run.remember_text(text)).await? {
-                JobOutcome::Ran(Ok(())) => println!("{text}"),
-                JobOutcome::Skipped(Skip::Done { remembered: Some(first), .. }) => {
-                    println!("{}", first.text())
-                }
+        ["call", key, text] => match client.idempotent(key).run(async |_| Ok(text.to_owned())).await {
+            Ok(Ok::<String, Infallible>(result)) => println!("{result}"),
+            Err(error) if error.code() == Code::NO_RESULT => println!("no result"),
+            Err(error) => return Err(error.into()),
+        },
+        ["job", name, period] => {
+            match client.job(name).period(period).run(async |_| Ok::<_, Infallible>(())).await? {
+                JobOutcome::Ran(Ok(())) => println!("ran"),
+                JobOutcome::Skipped(_) => println!("skipped"),
                 other => return Err(format!("{other:?}").into()),
             }
         }
@@ -65,7 +69,7 @@ async fn main() -> Result<ExitCode> {
             print(&client.find(name, token).await?.ok_or("no such lease")?);
         }
         ["release", ticket] => {
-            client.resume(LeaseTicket::from_bytes(ticket.as_bytes())?).await?.release().await?
+            client.resume(LeaseTicket::from_bytes(ticket.as_bytes())?).await?.release().await?;
         }
         _ => {
             eprintln!("{USAGE}");

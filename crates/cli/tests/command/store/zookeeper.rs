@@ -29,7 +29,7 @@ fn config() -> ZooKeeper {
     // The default limit is shorter than the TTLs in these tests.
     let config = ZooKeeper::default().line("maxSessionTimeout=600000");
     match env!("CARGO_CRATE_NAME") {
-        // These load the data of version 0.1.0 or run it, and it has no SASL. Many cases share a server.
+        // The dumps are loaded without a login. Many cases share a server.
         "compat" | "extended" => config.without_login().for_many_hosts(),
         "single_faults" => config.for_many_hosts(),
         _ => config,

@@ -3,7 +3,8 @@
 use leasehold::LeaseTicket;
 use serde_json::{Value, json};
 
-use super::{LATEST, Store, Target, report};
+use super::{Store, Target, report};
+use crate::version::Version;
 
 const KEY: &str = "Idempotency-Key: 7b0f5c1e-93ad-4f6b-a2c8-5de1b94c07fa";
 
@@ -30,7 +31,7 @@ pub(super) fn record(store: &Store) -> Value {
         let lease = service.acquire(name, headers, body).json(201);
         leases.push(json!({"name": name, "lease": lease["lease"], "token": lease["token"]}));
     }
-    json!({"ticket": store.output(&LATEST.client(), &["keep", "kept"]), "leases": leases})
+    json!({"ticket": store.output(&Version::Released.client(), &["keep", "kept"]), "leases": leases})
 }
 
 pub(super) fn check(store: &Store, kept: &Value) {

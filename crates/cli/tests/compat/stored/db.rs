@@ -10,11 +10,10 @@ use leasehold::db::{Database as _, done_table, fence_table};
 use leasehold::{Code, Job, JobOutcome, JobRun, Leasehold, Skip};
 use serde_json::Value;
 
-use super::{COUNTER, Store, TIMEOUT, Target, block_on};
+use super::{COUNTER, Release, Store, TIMEOUT, Target, block_on};
 use crate::database::UserDatabase;
 use crate::fixture::Kind;
 use crate::markers;
-use crate::version::Version;
 
 /// The second is not the name of a lock, so its row has a hash.
 const KEYS: [&str; 2] = ["charge:17", "charge: 17/ä"];
@@ -103,7 +102,7 @@ pub(super) fn record(store: &Store) -> Value {
     script.into()
 }
 
-pub(super) fn check(store: &Store, release: Version, script: &Value) {
+pub(super) fn check(store: &Store, release: Release, script: &Value) {
     let mut database = open(store);
     for statement in script.as_array().unwrap() {
         database.run_script(statement.as_str().unwrap());
@@ -119,7 +118,7 @@ pub(super) fn check(store: &Store, release: Version, script: &Value) {
         assert_eq!(call(&client, &mut database, "db:marked", REPEATED).await, REPEATED);
         client.close().await.unwrap();
     });
-    if release >= Version::V0_1_5 {
+    if release >= Release::V0_1_5 {
         check_forever(store, &mut database);
     }
 }

@@ -37,6 +37,6 @@ pub(super) fn check(store: &Store, webhook: &Webhook) {
     let id = reported.key.clone();
     markers::remove(&client, reported);
     markers::remove(&client, epoch);
-    assert_eq!(webhook.next_with("/event", "data_lost").body["id"], id);
+    assert_eq!(webhook.next_with("/event", "data_lost")["id"], id);
     assert_eq!(markers::only(&client, MarkerKind::Job, LOST).key, id);
 }

@@ -3,8 +3,9 @@
 use leasehold::bindings::export;
 use serde_json::Value;
 
-use super::{LATEST, Store, Target, block_on, report};
+use super::{Store, Target, block_on, report};
 use crate::fixture::Kind;
+use crate::version::released_program;
 
 fn can_export(store: &Store) -> bool {
     !matches!(store.target, Target::Plain(Kind::Etcd | Kind::Zookeeper) | Target::Layout(_))
@@ -12,7 +13,7 @@ fn can_export(store: &Store) -> bool {
 
 /// Returns the ticket, or null if the store cannot transfer a lease.
 pub(super) fn record(store: &Store) -> Value {
-    can_export(store).then(|| store.output(&LATEST.exporter(), &["export", "exported"])).into()
+    can_export(store).then(|| store.output(&released_program("export"), &["export", "exported"])).into()
 }
 
 pub(super) fn check(store: &Store, text: &Value) {

@@ -2,9 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::{Store, json_lines, report, skips};
+use super::{Release, Store, json_lines, report, skips};
 use crate::service::Service;
-use crate::version::Version;
 use crate::webhook::Webhook;
 
 /// Without history, only the list knows of a run.
@@ -25,16 +24,16 @@ pub(super) fn record(store: &Store) {
 
     let webhook = Webhook::start();
     let service = serve(store, &webhook);
-    assert_eq!(webhook.next_of(skips::MISSED).body["event"], "missed");
+    assert_eq!(webhook.next_of(skips::MISSED)["event"], "missed");
     // The server stores one notification before it sends the next.
     for name in ["job:failed", "job:last"] {
-        assert_eq!(webhook.next_of(name).body["event"], "failed");
+        assert_eq!(webhook.next_of(name)["event"], "failed");
     }
     service.stop();
 }
 
 /// Returns a server that has read the list, and posts to the webhook.
-pub(super) fn check(store: &Store, release: Version, webhook: &Webhook) -> Service {
+pub(super) fn check(store: &Store, release: Release, webhook: &Webhook) -> Service {
     let jobs = json_lines(store, &["jobs", "job:*"]);
     let summary = |job: &Value| {
         let keys = ["name", "state", "period", "tz", "overdue_limit_ms"];
@@ -52,9 +51,9 @@ pub(super) fn check(store: &Store, release: Version, webhook: &Webhook) -> Servi
     // Only a job whose problem was reported can recover.
     assert_eq!(report(store, "job:failed", &LISTED)["outcome"], "ok");
     let service = serve(store, webhook);
-    if release >= Version::V0_1_4 {
-        assert_eq!(webhook.next_of(skips::MISSED).body["event"], "recovered");
+    if release >= Release::V0_1_4 {
+        assert_eq!(webhook.next_of(skips::MISSED)["event"], "recovered");
     }
-    assert_eq!(webhook.next_of("job:failed").body["event"], "recovered");
+    assert_eq!(webhook.next_of("job:failed")["event"], "recovered");
     service
 }

@@ -32,7 +32,7 @@ pub(super) fn check(store: &Store) {
     let webhook = Webhook::start();
     let service = store.serve(&[&["--notify-url", &webhook.url()], &NAMESPACE[..]].concat());
     for event in ["failed", "recovered"] {
-        assert_eq!(webhook.next_of("flaky").body["event"], event);
+        assert_eq!(webhook.next_of("flaky")["event"], event);
     }
     let client = store.client();
     wait::until("nothing waits", || markers::list(&client, MarkerKind::Job, UNSENT).is_empty());

@@ -1,10 +1,11 @@
-//! The schedulers and servers of a release raise and close alerts together with the current ones.
+//! The schedulers and servers of the release raise and close alerts together with the current ones.
 
 use std::collections::BTreeSet;
 
 use leasehold_testbed::wait;
 use serde_json::Value;
 
+use super::ORDERS;
 use crate::runner::Case;
 use crate::sandbox::{Running, Sandbox};
 use crate::service::Service;
@@ -16,10 +17,10 @@ const REPORT: &str = "# leasehold: report\n@every 4s echo $LEASE_PERIOD_START >>
 const REPORT_COMMENTED_OUT: &str = "# leasehold: report\n# @every 4s false\n";
 const HEALTHY: &str = "@every 4s echo $LEASE_PERIOD_START >>healthy\n";
 
-pub(super) fn cases(release: Version) -> Vec<Case> {
-    let label = |what: &str| format!("alerts with {}, {what}", release.name());
-    let mut cases = vec![Case::new(label("retirement"), move |sandbox| retirement(sandbox, release))];
-    for (first, second) in [(release, Version::Current), (Version::Current, release)] {
+pub(super) fn cases() -> Vec<Case> {
+    let label = |what: &str| format!("alerts, {what}");
+    let mut cases = vec![Case::new(label("retirement"), retirement)];
+    for (first, second) in ORDERS {
         let order = format!("{} then {}", first.name(), second.name());
         cases.push(Case::new(label(&format!("failure, {order}")), move |sandbox| {
             failure(sandbox, first, second);
@@ -84,7 +85,7 @@ impl<'a> Fleet<'a> {
         let mut body = Value::Null;
         // A missed firing takes over a minute.
         while body["id"].as_str().is_none_or(|id| !self.received.insert(id.to_owned())) {
-            body = self.webhook.accept_within(3 * wait::TIMEOUT).body;
+            body = self.webhook.accept_within(3 * wait::TIMEOUT);
         }
         let name = body["job"]["name"].as_str().unwrap().rsplit(':').next();
         assert_eq!((body["event"].as_str(), name), (Some(event), Some(job)), "{}", body["text"]);
@@ -161,10 +162,10 @@ fn dead_crontab(sandbox: &Sandbox, first: Version, second: Version) {
 }
 
 /// A line that is commented out retires only once the release's scheduler has dropped it too.
-fn retirement(sandbox: &Sandbox, release: Version) {
+fn retirement(sandbox: &Sandbox) {
     let mut fleet = Fleet::new(sandbox);
-    let server = fleet.serve(release);
-    let old = fleet.schedule(release, "app", &format!("{REPORT}{HEALTHY}"));
+    let server = fleet.serve(Version::Released);
+    let old = fleet.schedule(Version::Released, "app", &format!("{REPORT}{HEALTHY}"));
     fleet.expect("failed", "report");
     fleet.expect_silence();
     server.stop();
@@ -179,7 +180,7 @@ fn retirement(sandbox: &Sandbox, release: Version) {
 
     stop(old);
     fleet.expect("recovered", "report");
-    for version in [release, Version::Current] {
+    for version in [Version::Released, Version::Current] {
         assert_eq!(fleet.state_of_report(version), None, "{}", version.name());
     }
     fleet.wait_for_firings("healthy");

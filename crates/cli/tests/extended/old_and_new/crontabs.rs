@@ -1,4 +1,4 @@
-//! A release shares the versions of a named crontab.
+//! The release shares the versions of a named crontab.
 
 use std::time::Duration;
 

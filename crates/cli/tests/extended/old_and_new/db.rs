@@ -1,4 +1,4 @@
-//! A release shares the keys of calls with `db`.
+//! The release shares the keys of calls with `db`.
 
 #[path = "../../../../../testing/compat/released/shop.rs"]
 mod shop;
@@ -8,13 +8,13 @@ use leasehold::Leasehold;
 use self::shop::Shop;
 use super::export::with_client;
 use crate::sandbox::Sandbox;
-use crate::version::{Version, built};
+use crate::version::released_program;
 
 /// The release finds a row that is kept for ever, and restores its marker for as long as that lasts.
-pub(super) fn forever(sandbox: &Sandbox, release: Version) {
+pub(super) fn forever(sandbox: &Sandbox) {
     let file = sandbox.path("shop.db");
     let pay_with_release = || {
-        let mut command = sandbox.command(built(&format!("examples/compat-pay-{}", release.name())));
+        let mut command = sandbox.command(released_program("pay"));
         sandbox.start(command.arg(&sandbox.name).arg(&file).arg("second")).exits(0).stdout
     };
     with_client(sandbox, async |_| {

@@ -6,7 +6,7 @@ use leasehold::Leasehold;
 use leasehold::bindings::export;
 
 use crate::sandbox::Sandbox;
-use crate::version::Version;
+use crate::version::{Version, released_program};
 
 /// The current library runs in the test process.
 pub(super) fn with_client<T>(
@@ -22,8 +22,8 @@ pub(super) fn with_client<T>(
     })
 }
 
-fn released(sandbox: &Sandbox, release: Version, args: [&str; 2]) -> String {
-    sandbox.start(sandbox.command(release.exporter()).args(args)).exits(0).stdout
+fn released(sandbox: &Sandbox, args: [&str; 2]) -> String {
+    sandbox.start(sandbox.command(released_program("export")).args(args)).exits(0).stdout
 }
 
 pub(super) fn ticket(sandbox: &Sandbox, first: Version, second: Version) {
@@ -33,7 +33,7 @@ pub(super) fn ticket(sandbox: &Sandbox, first: Version, second: Version) {
             export::export(lease, Some(Duration::from_secs(600))).await
         })
     } else {
-        released(sandbox, first, ["export", &sandbox.name])
+        released(sandbox, ["export", &sandbox.name])
     };
     second.spawn(sandbox, "try NAME").exits(75);
     if second == Version::Current {
@@ -42,7 +42,7 @@ pub(super) fn ticket(sandbox: &Sandbox, first: Version, second: Version) {
             lease.release().await
         });
     } else {
-        released(sandbox, second, ["take-over", &ticket]);
+        released(sandbox, ["take-over", &ticket]);
     }
     first.spawn(sandbox, "run NAME --busy fail -- true").exits(0);
 }

@@ -1,4 +1,4 @@
-//! A release's `leasehold cron` runs beside the current one.
+//! The release's `leasehold cron` runs beside the current one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use leasehold_testbed::faults::proxy::Mode;
 use leasehold_testbed::wait;
 use serde_json::Value;
 
+use super::ORDERS;
 use crate::backend::Store;
 use crate::fixture::{STALL, now, signal};
 use crate::runner::Case;
@@ -20,27 +21,19 @@ const LONG_WORK: &str = "exec sh job $HOST";
 /// A scheduler acts on `forget` within a minute.
 const FORGET_LIMIT: Duration = Duration::from_secs(90);
 
-pub(super) fn cases(store: Store, release: Version) -> Vec<Case> {
+pub(super) fn cases(store: Store) -> Vec<Case> {
     let mut cases = Vec::new();
-    let mut add = |what: &str, body: fn(&Sandbox, Version)| {
-        let label = format!("scheduler, {what}, {}", release.name());
-        cases.push(Case::new(label, move |sandbox| body(sandbox, release)));
-    };
-    add("forgotten success", |sandbox, release| forgotten(sandbox, release, "ok", true));
-    add("forgotten failure", |sandbox, release| forgotten(sandbox, release, "failed", true));
-    add("forgotten failure, alone", |sandbox, release| forgotten(sandbox, release, "failed", false));
+    let mut add = |what: &str, body: fn(&Sandbox)| cases.push(Case::new(format!("scheduler, {what}"), body));
+    add("forgotten success", |sandbox| forgotten(sandbox, "ok", true));
+    add("forgotten failure", |sandbox| forgotten(sandbox, "failed", true));
+    add("forgotten failure, alone", |sandbox| forgotten(sandbox, "failed", false));
     add("each firing", each_firing);
     add("competing retries", competing_retries);
-    if release == Version::V0_1_3 {
-        add("stored skip", stored_skip);
-    }
     add("HTTP time limit", http_time_limit);
-    add("upgrade in place", |sandbox, release| upgrade_in_place(sandbox, release, ""));
-    add("upgrade in place, no standby", |sandbox, release| {
-        upgrade_in_place(sandbox, release, "--once-after start");
-    });
+    add("upgrade in place", |sandbox| upgrade_in_place(sandbox, ""));
+    add("upgrade in place, no standby", |sandbox| upgrade_in_place(sandbox, "--once-after start"));
     add("upgrade between attempts", upgrade_between_attempts);
-    for (first, second) in [(release, Version::Current), (Version::Current, release)] {
+    for (first, second) in ORDERS {
         let mut add = |what: &str, body: fn(&Sandbox, Version, Version)| {
             let label = format!("scheduler, {what}, {} then {}", first.name(), second.name());
             cases.push(Case::new(label, move |sandbox| body(sandbox, first, second)));
@@ -49,10 +42,8 @@ pub(super) fn cases(store: Store, release: Version) -> Vec<Case> {
         add("retries in turn", retries_in_turn);
         add("stopped run", stopped_run);
         add("killed run", killed_run);
-        if release >= Version::V0_1_4 {
-            add("skipped firing", skipped_firing);
-            add("trigger", trigger);
-        }
+        add("skipped firing", skipped_firing);
+        add("trigger", trigger);
         if store != Store::Sqlite {
             add("run that is cut off", cut_off_run);
         }
@@ -168,9 +159,9 @@ fn stop<const N: usize>(schedulers: [Running<'_>; N]) {
     }
 }
 
-fn each_firing(sandbox: &Sandbox, release: Version) {
+fn each_firing(sandbox: &Sandbox) {
     let job = Job::new(sandbox, OFTEN, "true");
-    let schedulers = [release, Version::Current].map(|version| job.schedule(version, ""));
+    let schedulers = [Version::Released, Version::Current].map(|version| job.schedule(version, ""));
     job.wait_for_starts(job.starts().len() + 5);
     job.assert_one_start_per_firing();
     stop(schedulers);
@@ -251,9 +242,9 @@ fn retries_in_turn(sandbox: &Sandbox, first: Version, second: Version) {
     stop(schedulers);
 }
 
-fn competing_retries(sandbox: &Sandbox, release: Version) {
+fn competing_retries(sandbox: &Sandbox) {
     let job = Job::daily(sandbox, "until [ -e all.stop ]; do [ -e work ] || exit; sleep 0.1; done; false");
-    let versions = [release, Version::Current];
+    let versions = [Version::Released, Version::Current];
     let schedulers = versions.map(|version| job.schedule(version, "--retries 2 --retry-delay 200ms"));
     sandbox.stop("all");
     job.assert_reported(versions, &["failed"; 3]);
@@ -290,56 +281,29 @@ fn trigger(sandbox: &Sandbox, first: Version, second: Version) {
     stop([scheduler]);
 }
 
-/// Version 0.1.3 neither stores a skip nor reads one.
-fn stored_skip(sandbox: &Sandbox, release: Version) {
-    release.spawn(sandbox, "pause NAME --for 1h").exits(0);
-    let job = Job::daily(sandbox, "true");
-    let skip = |version, skips: u64| {
-        let scheduler = job.schedule(version, "");
-        wait::until("the scheduler has skipped the firing", || {
-            job.report(release, "jobs").first().is_some_and(|job| job["skips_since_ok"] == skips)
-        });
-        scheduler
-    };
-    let current = skip(Version::Current, 1);
-    let released = skip(release, 2);
-    release.spawn(sandbox, "resume NAME").exits(0);
-    stop([current]);
-    let restarted = job.schedule(Version::Current, "");
-    job.assert_attempts_by(&[]);
-
-    // To the release, the skip is neither a success nor an attempt.
-    let mut by_hand = sandbox.command_line(release.binary(), "run NAME --standby 1m --tz UTC --once");
-    by_hand.args([&job.schedule, "--", "sh", "work"]).env("HOST", release.name());
-    sandbox.start(&mut by_hand).exits(0);
-    job.assert_attempts_by(&[release]);
-    job.assert_reported([release, Version::Current], &["ok"]);
-    stop([released, restarted]);
-}
-
 /// The release's run has this `outcome`, and the current `forget` then stores a request.
-fn forgotten(sandbox: &Sandbox, release: Version, outcome: &str, has_current_scheduler: bool) {
+fn forgotten(sandbox: &Sandbox, outcome: &str, has_current_scheduler: bool) {
     let job = Job::daily(sandbox, if outcome == "ok" { "true" } else { "[ -e all.stop ]" });
-    let released = job.schedule(release, "");
-    job.wait_for_history(release, &[outcome]);
+    let released = job.schedule(Version::Released, "");
+    job.wait_for_history(Version::Released, &[outcome]);
     let current = has_current_scheduler.then(|| job.schedule(Version::Current, ""));
-    job.assert_attempts_by(&[release]);
+    job.assert_attempts_by(&[Version::Released]);
     sandbox.stop("all");
     Version::Current.spawn(sandbox, "forget NAME").exits(0);
     assert!(wait::within(FORGET_LIMIT, || job.starts().len() > 1), "no scheduler has run the firing again");
-    job.assert_reported([release, Version::Current], &[outcome, "ok"]);
+    job.assert_reported([Version::Released, Version::Current], &[outcome, "ok"]);
     assert_eq!(job.final_starts().iter().map(|start| start.attempt).collect::<Vec<_>>(), [1, 1]);
     stop([released]);
     current.into_iter().for_each(|scheduler| stop([scheduler]));
 }
 
 /// The current server marks an attempt as lasting until its limit, and its client never returns.
-fn http_time_limit(sandbox: &Sandbox, release: Version) {
+fn http_time_limit(sandbox: &Sandbox) {
     let service = Service::start(sandbox.command(Version::Current.binary()), &[]);
     let body = r#"{"ttl": "10s", "at_most": "10s", "once_key": "k", "standby": "1m"}"#;
     assert_eq!(service.acquire(&sandbox.name, &[], body).json(201)["attempt"], 1);
     let job = Job::daily(sandbox, "true");
-    let scheduler = job.schedule(release, "--once-key k --retries 1 --retry-delay 1ms");
+    let scheduler = job.schedule(Version::Released, "--once-key k --retries 1 --retry-delay 1ms");
     job.wait_for_starts(1);
     assert_eq!(job.final_starts().iter().map(|start| start.attempt).collect::<Vec<_>>(), [2]);
     assert_eq!(service.acquire(&sandbox.name, &[], body).json(409)["reason"], "done");
@@ -348,10 +312,10 @@ fn http_time_limit(sandbox: &Sandbox, release: Version) {
 
 /// Starts a scheduler from a copy of the release's executable. Another process writes that, because a file cannot be
 /// executed while a thread's child has inherited it for writing.
-fn schedule_from_copy<'a>(job: &Job<'a>, release: Version, flags: &str) -> Running<'a> {
+fn schedule_from_copy<'a>(job: &Job<'a>, flags: &str) -> Running<'a> {
     let sandbox = job.sandbox;
-    sandbox.start(sandbox.command("cp").arg(release.binary()).arg("leasehold")).exits(0);
-    job.schedule_with(sandbox.command(sandbox.path("leasehold")), release, flags)
+    sandbox.start(sandbox.command("cp").arg(Version::Released.binary()).arg("leasehold")).exits(0);
+    job.schedule_with(sandbox.command(sandbox.path("leasehold")), Version::Released, flags)
 }
 
 /// Replaces that copy with the current executable, whose runs log it as their host.
@@ -360,9 +324,9 @@ fn upgrade(sandbox: &Sandbox) {
     sandbox.start(sandbox.command("sh").args(["-ec", script])).exits(0);
 }
 
-fn upgrade_in_place(sandbox: &Sandbox, release: Version, flags: &str) {
+fn upgrade_in_place(sandbox: &Sandbox, flags: &str) {
     let job = Job::new(sandbox, OFTEN, "true");
-    let scheduler = schedule_from_copy(&job, release, flags);
+    let scheduler = schedule_from_copy(&job, flags);
     job.wait_for_starts(1);
     upgrade(sandbox);
     wait::until("the current executable has run three firings", || {
@@ -372,13 +336,13 @@ fn upgrade_in_place(sandbox: &Sandbox, release: Version, flags: &str) {
     stop([scheduler]);
 }
 
-fn upgrade_between_attempts(sandbox: &Sandbox, release: Version) {
+fn upgrade_between_attempts(sandbox: &Sandbox) {
     let job = Job::daily(sandbox, "sh job $HOST; [ $LEASE_ATTEMPT = 3 ]");
-    let scheduler = schedule_from_copy(&job, release, "--retries 2 --retry-delay 1ms");
-    sandbox.wait_for_start(release.name());
+    let scheduler = schedule_from_copy(&job, "--retries 2 --retry-delay 1ms");
+    sandbox.wait_for_start(Version::Released.name());
     upgrade(sandbox);
     sandbox.stop("all");
-    job.assert_reported([release, Version::Current], &["failed", "failed", "ok"]);
-    job.assert_attempts_by(&[release, Version::Current, Version::Current]);
+    job.assert_reported([Version::Released, Version::Current], &["failed", "failed", "ok"]);
+    job.assert_attempts_by(&[Version::Released, Version::Current, Version::Current]);
     stop([scheduler]);
 }

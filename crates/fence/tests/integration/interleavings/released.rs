@@ -1,4 +1,5 @@
-//! The statements that release 0.1.4 sends in a transaction of its own. Do not change them: such clients share keys with ours.
+//! The statements that release 0.1.4 sends in a transaction of its own. Do not change them: users' tables still have the rows
+//! that they have left.
 //!
 //! It leaves out the limits, which concern only its own session.
 
