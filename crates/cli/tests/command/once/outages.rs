@@ -63,7 +63,7 @@ fn a_signal_ends_the_retries_with_a_warning_on_redis() {
 }
 
 #[test]
-fn a_failed_job_withdraws_both_markers_after_an_outage_on_redis() {
+fn a_failed_job_withdraws_its_marker_after_an_outage_on_redis() {
     let Some(store) = Fixture::start(Kind::Redis) else { return };
     let flags = ["--once", "@yearly", "--once-after", "start", "--on-fail", "release", "--ttl", "2m"];
     let run = end_during_outage(&store, &flags, 3);
