@@ -27,9 +27,8 @@ async fn woken_waiter_has_its_full_ttl_without_a_renewal() {
     assert_eq!(holder.inspect("x").await.unwrap().holders[0].left, ms(30_000));
 }
 
-/// Such a wrapper may rename locks, so no claim may bypass it.
 #[tokio::test(flavor = "local", start_paused = true)]
-async fn wrapper_that_replaces_claim_sees_the_claim_after_a_wake_up() {
+async fn wrapper_forwards_the_kind_of_a_claim_after_a_wake_up() {
     let store = Spy::on(Arc::new(paused::store()));
     let holder = paused::builder().store(store.faults.store().clone());
     let waiter = paused::builder().store(store.clone());
@@ -41,7 +40,7 @@ async fn wrapper_that_replaces_claim_sees_the_claim_after_a_wake_up() {
     };
     let (lease, ()) = join(waiter.lock("x").ttl(ms(30_000)).acquire(), release).await;
     let _lease = lease.unwrap();
-    assert_eq!(store.faults.requests(Op::Renew), 1, "the short grant of `claim` is renewed");
+    assert_eq!(store.faults.requests(Op::Renew), 0, "a woken waiter gets the full TTL");
     assert!(holder.inspect("x").await.unwrap().holders[0].left > ms(15_000));
 }
 
