@@ -38,6 +38,17 @@ def test_once_shares_its_marks_with_the_cli(serve, cli):
     acquire(server, "http0", once_key="2026 Q2")
 
 
+def test_a_failure_that_is_reported_too_late_is_recorded_once_unless_another_run_has_followed(serve):
+    server = serve()
+    late = {name: acquire(server, name, once_key="k", ttl="1s") for name in ("alone", "followed")}
+    until(lambda: all(status(server, name)["state"] == "free" for name in late))
+    expect(release(server, acquire(server, "followed", once_key="k"), {"succeeded": True}), 204)
+    for lease in [*late.values(), *late.values()]:
+        problem(release(server, lease, {"error": "no disk"}), 410)
+    assert [(run["outcome"], run["error"]) for run in history(server, "alone")] == [("failed", "no disk")]
+    assert [run["outcome"] for run in history(server, "followed")] == ["ok"]
+
+
 def test_only_a_successful_release_of_a_live_lease_marks_the_slot(serve, cli):
     server, other = serve(), serve()
     failed = acquire(server, "job", once_key="k")

@@ -15,7 +15,8 @@ use leasehold::bindings::detached::{self, Validity};
 use leasehold::config::Config;
 use leasehold::jobs::{WorkResult, pauses};
 use leasehold::{
-    Error, Expiry, Leasehold, LockModeSupport, LockName, LostReason, Queueing, Reach, StoreUrl, Unsupported,
+    Error, Expiry, Leasehold, LockModeSupport, LockName, LostReason, Owner, Queueing, Reach, StoreUrl,
+    Unsupported,
 };
 
 pub(crate) use self::acquire::Acquired;
@@ -143,6 +144,7 @@ impl Leases {
         &self,
         name: &LockName,
         handle: &Handle,
+        caller: &Owner,
         succeeded: Option<bool>,
         error: Option<String>,
     ) -> Result<()> {
@@ -154,7 +156,13 @@ impl Leases {
             (None, None) => Ok(self.release_claim(name, handle, None).await?),
             (None, Some(_)) => self.finish_job(name, handle, WorkResult::Abandoned, None).await,
             (Some(true), _) => self.finish_job(name, handle, WorkResult::Succeeded, None).await,
-            (Some(false), _) => self.finish_job(name, handle, WorkResult::Failed, error).await,
+            (Some(false), job) => {
+                let finished = self.finish_job(name, handle, WorkResult::Failed, error.clone()).await;
+                if job.is_some() && finished.as_ref().is_err_and(Problem::is_lost) {
+                    Box::pin(self.record_late_failure(name, handle, caller, error)).await;
+                }
+                finished
+            }
         }
     }
 

@@ -164,6 +164,23 @@ impl Leases {
         }
     }
 
+    /// Records a failure that a client reports after its lease has ended.
+    pub(super) async fn record_late_failure(
+        &self,
+        name: &LockName,
+        handle: &Handle,
+        caller: &Owner,
+        error: Option<String>,
+    ) {
+        // The response says what is wrong with the handle.
+        let Ok((saved, spec)) = self.restore(name, handle) else { return };
+        let runner =
+            Runner { owner: Arc::new(caller.clone()), token: handle.token, retry_for: Duration::ZERO };
+        if let Err(error) = saved.record_late_failure(spec, &self.client, runner, error).await {
+            self.warn_of_missing_record(name, &error);
+        }
+    }
+
     /// Stores that a job's lease lasts until its time limit. Only the client could store its ending then, and a standby
     /// must not take a client that is still at work for one that has died.
     pub(super) async fn expect_limit(&self, name: &LockName, handle: &Handle, owner: &Owner) {
@@ -201,8 +218,14 @@ impl Leases {
     async fn record(&self, name: &LockName, record: PendingRecord) {
         match record.write().await {
             Ok(warnings) => self.warn(name, warnings),
-            Err(Error::Unsupported(_)) => {}
-            Err(error) => self.log.warn(&format!("{name}: a run may be missing from the history: {error}")),
+            Err(error) => self.warn_of_missing_record(name, &error),
+        }
+    }
+
+    /// A store without a history misses nothing.
+    fn warn_of_missing_record(&self, name: &LockName, error: &Error) {
+        if !matches!(error, Error::Unsupported(_)) {
+            self.log.warn(&format!("{name}: a run may be missing from the history: {error}"));
         }
     }
 }

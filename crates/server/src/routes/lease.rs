@@ -282,8 +282,9 @@ pub(super) async fn release(call: Call) -> Result<Response> {
         }
         let app = call.app.clone();
         let name = name.clone();
+        let caller = call.owner();
         let release = async move {
-            let released = app.leases.release(&name, &handle, succeeded, error).await;
+            let released = app.leases.release(&name, &handle, &caller, succeeded, error).await;
             if released.as_ref().is_err_and(Problem::is_lost)
                 && !app.stats.has_ended(&name, handle.token)
                 && Box::pin(breaks::broken_by(&app.client, &name, handle.token)).await.is_some()

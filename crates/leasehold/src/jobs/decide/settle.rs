@@ -58,8 +58,10 @@ pub(crate) fn settle(run: &RunEnd, settings: &JobSettings) -> FinalWrites {
         // The work of a process that was killed may have begun, whatever is known of it.
         WorkResult::Killed => MarkerChange::Keep,
         _ if run.took.is_none() => MarkerChange::Withdraw,
-        // The work has not failed by itself, so it may well have had its effect.
-        WorkResult::Succeeded | WorkResult::StoppedForLoss => MarkerChange::Keep,
+        // The work has neither failed by itself nor reached its time limit, so it may well have had its effect.
+        WorkResult::Succeeded | WorkResult::StoppedForLoss if loss != Some(LostReason::HeldTooLong) => {
+            MarkerChange::Keep
+        }
         _ if settings.on_fail == OnFail::Release => MarkerChange::Withdraw,
         _ => MarkerChange::Keep,
     };

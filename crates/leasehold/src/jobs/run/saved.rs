@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_core::{LockName, Owner, Result, Token};
+use leasehold_core::{LockName, Lost, LostReason, Owner, RecordKind, Result, Token};
 use serde::{Deserialize, Serialize};
 
 use super::finish::HeldLease;
@@ -14,10 +14,11 @@ use super::started::Started;
 use super::writes::Writes;
 use crate::client::Leasehold;
 use crate::config::{LockSettings, OnFail, OnceAfter};
-use crate::history::{RecordText, micros, millis};
+use crate::history::{RecordText, micros, millis, utc};
 use crate::jobs::decide::settle;
 use crate::jobs::facts::attempts::Count;
 use crate::jobs::facts::lock::LockState;
+use crate::jobs::facts::record::wait_for_records;
 use crate::jobs::kind::RunKind;
 use crate::jobs::outcome::{RunEnd, WorkResult};
 use crate::jobs::settings::{FirstTry, JobOptions, JobSettings};
@@ -155,7 +156,37 @@ impl SavedAttempt {
         details: RecordText,
     ) -> Result<()> {
         let end = RunEnd { took, details, ..RunEnd::new(WorkResult::Killed, Duration::ZERO) };
-        let finished = self.resume(spec, client, runner)?.finish(client, &end, &ReleasedLater).await;
+        let finished = self.resume(spec, client, runner)?.finish(client, &end, &NothingToRelease).await;
+        finished.record.write().await.map(drop)
+    }
+
+    /// Finishes and records the restored run, whose holder has reported a failure only after its lease had ended.
+    ///
+    /// It does nothing if the history has this run or a later one: the report is then a repeat, or would seem newer than the
+    /// next holder's success. Nor does it past the time limit, at which the attempt has ended already.
+    pub async fn record_late_failure(
+        &self,
+        spec: RunSpec,
+        client: &Leasehold,
+        runner: Runner,
+        error: Option<String>,
+    ) -> Result<()> {
+        // The store has forgotten when the lease was granted.
+        let took = Duration::from_micros(client.clock().wall_micros().saturating_sub(spec.requested_at));
+        if !spec.settings.writes_history || spec.settings.at_most.is_some_and(|limit| took >= limit) {
+            return Ok(());
+        }
+        let records = wait_for_records(client, spec.full_name(client)?, &mut |_| false).await?;
+        let is_outdated = records.iter().any(|(_, record)| {
+            record.kind == RecordKind::Run && RecordText::of(record).token >= Some(runner.token.get())
+        });
+        if is_outdated {
+            return Ok(());
+        }
+        let details = RecordText { started_at: utc(spec.requested_at), error, ..RecordText::default() };
+        let lease = Err(Lost::new(LostReason::Expired));
+        let end = RunEnd { lease, details, ..RunEnd::new(WorkResult::Failed, took) };
+        let finished = self.resume(spec, client, runner)?.finish(client, &end, &NothingToRelease).await;
         finished.record.write().await.map(drop)
     }
 
@@ -209,10 +240,10 @@ impl SavedAttempt {
     }
 }
 
-/// A lease that its holder releases after the record.
-struct ReleasedLater;
+/// A lease that has ended, or that its holder releases after the record.
+struct NothingToRelease;
 
-impl HeldLease for ReleasedLater {
+impl HeldLease for NothingToRelease {
     async fn release_with(&self, _cooldown: Option<(Duration, String)>) -> Result<()> {
         Ok(())
     }

@@ -57,7 +57,7 @@ fn a_call_is_marked_as_done_even_after_a_loss() {
 }
 
 #[test]
-fn only_work_that_fails_by_itself_withdraws_its_start_marker() {
+fn only_a_failure_or_the_time_limit_withdraws_a_start_marker() {
     let options = JobOptions {
         once_after: Some(OnceAfter::Start),
         on_fail: Some(OnFail::Release),
@@ -71,6 +71,8 @@ fn only_work_that_fails_by_itself_withdraws_its_start_marker() {
         (StoppedForLoss, expired, "Lost Keep lost"),
         (Killed, None, "Lost Keep failed"),
         (Failed, None, "Failed Withdraw failed"),
+        (AtMost, None, "Failed Withdraw at_most"),
+        (Succeeded, Some(LostReason::HeldTooLong), "Failed Withdraw at_most"),
         (Failed, expired, "Lost Withdraw failed"),
     ] {
         assert_eq!(describe(&run(work, loss), &settings), expected, "{work:?} {loss:?}");
