@@ -114,8 +114,8 @@ impl ToPython for Busy {
 
 impl ToPython for Entry {
     fn to_python(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        let Self { owner, note, token, share, age, left, .. } = self;
-        let mode = match share {
+        let Self { owner, note, token, lock_mode, age, left, .. } = self;
+        let mode = match lock_mode {
             LockMode::EXCLUSIVE => "exclusive",
             LockMode::SHARED => "shared",
             LockMode::UPGRADEABLE => "upgradeable",

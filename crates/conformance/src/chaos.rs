@@ -281,12 +281,12 @@ impl Ledger for Chaos {
         self.inner_ledger()?.make_room_for(markers).await
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        self.call(Op::Ledger, async { self.inner_ledger()?.marks(kind, name).await }).await
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+        self.call(Op::Ledger, async { self.inner_ledger()?.markers(kind, name).await }).await
     }
 
-    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
-        self.call(Op::Ledger, async { self.inner_ledger()?.marks_with_key(kind, name, key).await }).await
+    async fn markers_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        self.call(Op::Ledger, async { self.inner_ledger()?.markers_with_key(kind, name, key).await }).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {

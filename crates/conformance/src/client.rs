@@ -78,7 +78,7 @@ impl Client {
 
     /// Sends a claim that may have to wait. Tries and conversions have no queue entry, and so need no allowance.
     pub(crate) async fn queue(&self, claim: &Claim) -> Result<ClaimStatus, Error> {
-        let has_entry = claim.turn != QueuePolicy::Now && claim.reshape == 0;
+        let has_entry = claim.queue_policy != QueuePolicy::Now && claim.mode_sequence == 0;
         if let Some(allowance) = self.allowance.as_ref().filter(|_| has_entry) {
             allowance.waiters.lock().ignore_poison().insert(claim.id);
         }
@@ -147,7 +147,7 @@ impl Client {
     pub(crate) async fn all(&self, claims: &[Claim]) -> Check<Vec<Grant>> {
         let statuses = match self.claim_all(claims).await? {
             BatchResult::All(statuses) => statuses,
-            BatchResult::None { index, standing: status } => {
+            BatchResult::None { index, status } => {
                 return Err(Failure::new(format!("all should be granted, but claim {index}: {status:?}")));
             }
         };
@@ -162,7 +162,7 @@ impl Client {
     /// Sends a batch that must not be granted. Returns the index and status of the blocked claim.
     pub(crate) async fn none(&self, claims: &[Claim]) -> Check<(usize, ClaimStatus)> {
         match self.claim_all(claims).await? {
-            BatchResult::None { index, standing: status } => Ok((index, status)),
+            BatchResult::None { index, status } => Ok((index, status)),
             BatchResult::All(statuses) => Err(Failure::new(format!("none should be granted: {statuses:?}"))),
         }
     }
@@ -170,7 +170,7 @@ impl Client {
     /// Sends a claim that must fail with a non-retryable error that has a known outcome and help text.
     pub(crate) async fn refused(&self, claim: &Claim) -> Check<Error> {
         let Err(error) = self.claim(claim).await else {
-            return Err(Failure::new(format!("{} should be refused as {}", label(claim), claim.share)));
+            return Err(Failure::new(format!("{} should be refused as {}", label(claim), claim.lock_mode)));
         };
         ensure!(!error.outcome_unknown(), "a rejection must have a known outcome: {error}");
         ensure!(!error.is_retryable(), "a rejection must not be retryable: {error}");

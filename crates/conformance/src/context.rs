@@ -220,13 +220,13 @@ impl Context {
                 program: "conformance".to_owned(),
                 tag: format!("c{number}"),
             }),
-            share: LockMode::EXCLUSIVE,
-            reshape: 0,
-            turn: QueuePolicy::Any,
+            lock_mode: LockMode::EXCLUSIVE,
+            mode_sequence: 0,
+            queue_policy: QueuePolicy::Any,
             ttl: self.long(),
             note: Note::NONE,
             anchored: false,
-            aftermath: leasehold_core::LockDelay::NONE,
+            lock_delay: leasehold_core::LockDelay::NONE,
             succeeds: None,
             tokens: 1,
             seen: None,
@@ -237,12 +237,12 @@ impl Context {
 
     /// Like `claim`, in strict FIFO order.
     pub(crate) fn fifo(&self, name: &LockName) -> Claim {
-        Claim { turn: QueuePolicy::Fifo, ..self.claim(name) }
+        Claim { queue_policy: QueuePolicy::Fifo, ..self.claim(name) }
     }
 
     /// Like `claim`, but does not wait.
     pub(crate) fn attempt(&self, name: &LockName) -> Claim {
-        Claim { turn: QueuePolicy::Now, ..self.claim(name) }
+        Claim { queue_policy: QueuePolicy::Now, ..self.claim(name) }
     }
 
     /// Advances the clock, or sleeps if it is not movable.

@@ -27,13 +27,13 @@ pub fn claim(name: &str) -> Claim {
         name: LockName::parse(name).unwrap(),
         id: ClaimId::random().unwrap(),
         owner: Arc::default(),
-        share: LockMode::EXCLUSIVE,
-        reshape: 0,
-        turn: QueuePolicy::Any,
+        lock_mode: LockMode::EXCLUSIVE,
+        mode_sequence: 0,
+        queue_policy: QueuePolicy::Any,
         ttl: Duration::from_secs(30),
         note: Note::NONE,
         anchored: false,
-        aftermath: LockDelay::NONE,
+        lock_delay: LockDelay::NONE,
         succeeds: None,
         tokens: 1,
         seen: None,
@@ -105,7 +105,7 @@ pub struct RequestCounts {
     pub refreshes: AtomicUsize,
 }
 
-/// Queues `waiters` claims in mode `share` across two clients of one store, and counts their requests until
+/// Queues `waiters` claims in mode `lock_mode` across two clients of one store, and counts their requests until
 /// all have been granted. Calls `on_queued` once all are queued, before the lock is first released.
 ///
 /// # Panics
@@ -114,13 +114,13 @@ pub struct RequestCounts {
 pub async fn count_queue_requests(
     stores: [&dyn Store; 2],
     waiters: usize,
-    share: LockMode,
+    lock_mode: LockMode,
     on_queued: impl FnOnce(),
 ) -> RequestCounts {
     let held = claim("counted");
     granted(stores[0], &held).await;
     let counts = RequestCounts::default();
-    let queue = (0..waiters).map(|number| wait_and_release(stores[number % 2], share, &counts));
+    let queue = (0..waiters).map(|number| wait_and_release(stores[number % 2], lock_mode, &counts));
     let ends = async {
         while stores[0].inspect(&held.name).await.unwrap().waiters.len() < waiters {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -132,8 +132,8 @@ pub async fn count_queue_requests(
     counts
 }
 
-async fn wait_and_release(store: &dyn Store, share: LockMode, counts: &RequestCounts) {
-    let claim = Claim { share, ..claim("counted") };
+async fn wait_and_release(store: &dyn Store, lock_mode: LockMode, counts: &RequestCounts) {
+    let claim = Claim { lock_mode, ..claim("counted") };
     let mut refreshes = false;
     loop {
         let counter = if refreshes { &counts.refreshes } else { &counts.turns };

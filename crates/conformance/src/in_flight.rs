@@ -90,7 +90,7 @@ impl leasehold_core::wrapper::Wrapper for TrackedStore {
     }
 
     async fn claim(&self, claim: &Claim, kind: ClaimKind) -> Result<ClaimStatus> {
-        let _open = self.calls.enter(format!("claim({:?}, {:?}, {kind:?})", claim.name, claim.turn));
+        let _open = self.calls.enter(format!("claim({:?}, {:?}, {kind:?})", claim.name, claim.queue_policy));
         self.inner.claim(claim, kind).await.map(stale_as_waiting)
     }
 

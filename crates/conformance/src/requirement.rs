@@ -79,28 +79,32 @@ impl Requirement {
         // No `..`: a new capability must be handled here.
         let Capabilities {
             fencing: _,
-            minting,
-            shares,
+            token_source,
+            lock_modes,
             queueing,
             expiry,
             wake,
-            closing,
-            together,
-            reshaping,
-            succession,
-            aftermath,
+            cooldown,
+            atomic_batch,
+            conversion,
+            transfer,
+            lock_delay,
             reach: _,
             ttl: _,
         } = &features.capabilities;
         let (met, why) = match self {
             Self::Queue => (*queueing != Queueing::Never, "the store has no wait queue"),
-            Self::LockModes => (*shares == LockModeSupport::Any, "the store supports only exclusive locks"),
-            Self::Cooldown => (*closing, "the store has no cooldowns"),
-            Self::Batch => (*together, "the store has no atomic batches"),
-            Self::Conversion => (*reshaping, "the store has no upgrades or downgrades"),
-            Self::Transfer => (*succession, "the store cannot transfer leases"),
-            Self::LockDelay => (*aftermath, "the store has no lock delay"),
-            Self::Counter => (*minting == TokenSource::Counter, "the store uses its revisions as tokens"),
+            Self::LockModes => {
+                (*lock_modes == LockModeSupport::Any, "the store supports only exclusive locks")
+            }
+            Self::Cooldown => (*cooldown, "the store has no cooldowns"),
+            Self::Batch => (*atomic_batch, "the store has no atomic batches"),
+            Self::Conversion => (*conversion, "the store has no upgrades or downgrades"),
+            Self::Transfer => (*transfer, "the store cannot transfer leases"),
+            Self::LockDelay => (*lock_delay, "the store has no lock delay"),
+            Self::Counter => {
+                (*token_source == TokenSource::Counter, "the store uses its revisions as tokens")
+            }
             Self::Expiry => (
                 *expiry == Expiry::PerClaim || features.client_expiry,
                 "the store's leases expire only with their session",

@@ -441,7 +441,7 @@ mod tests {
     #[test]
     fn skipped_cases_are_listed_with_reasons() {
         let suite = Suite::new("meek", || async { Ok(Fixture::new(MemoryStore::new())) })
-            .really(|reported| Capabilities { closing: false, ..reported })
+            .really(|reported| Capabilities { cooldown: false, ..reported })
             .known_broken("c15_inspecting_changes_nothing", "it writes when it is read");
         let features = probe(&suite.factory).unwrap();
         let table = table(&suite.name, &suite.skips(&features));

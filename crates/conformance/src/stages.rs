@@ -33,7 +33,7 @@ pub async fn count_stage_requests(store: &dyn Store, requests: impl Fn() -> u64)
     let ledger = store.ledger().unwrap();
     let held = Claim { anchored: true, ..claim("job") };
     let keys = async |kind| -> Vec<_> {
-        ledger.marks(kind, &held.name).await.unwrap().into_iter().map(|marker| marker.key).collect()
+        ledger.markers(kind, &held.name).await.unwrap().into_iter().map(|marker| marker.key).collect()
     };
     let mark = async |kind, key| ledger.mark(&marker(kind, key)).await.unwrap();
     let unmark = async |key| ledger.unmark(MarkerKind::Job, &held.name, key).await.unwrap();

@@ -92,29 +92,26 @@ pub struct Claim {
     pub id: ClaimId,
     /// The client that submits the claim.
     pub owner: Arc<Owner>,
-    /// The lock mode: how much of the lock the claim takes.
-    #[doc(alias = "lock_mode")]
-    pub share: LockMode,
-    /// The sequence number of the share: 0 for the first request, incremented whenever the owner changes the
-    /// share, including back to an earlier one.
+    /// How much of the lock the claim takes.
+    pub lock_mode: LockMode,
+    /// 0 for the first request, and incremented whenever the owner changes the lock mode,
+    /// including back to an earlier one.
     ///
-    /// Of two requests with different shares, the one with the higher number wins, whichever arrives first. A
+    /// Of two requests with different modes, the one with the higher number wins, whichever arrives first. A
     /// delayed request therefore cannot downgrade a writer or revive a cancelled upgrade.
-    pub reshape: u32,
-    /// The queue policy.
-    #[doc(alias = "queue_policy")]
-    pub turn: QueuePolicy,
+    pub mode_sequence: u32,
+    /// Whether and in which order the claim waits.
+    pub queue_policy: QueuePolicy,
     /// How long the store keeps the lease without a renewal.
     pub ttl: Duration,
     /// A message that other users of the lock can read.
     pub note: Note,
     /// Whether the lease outlasts its TTL while a process of the holder is known to be alive. Applies to
-    /// stores that learn this from the kernel ([`Store::anchor`](crate::Store::anchor)); other stores ignore
+    /// stores that learn this from the kernel ([`Store::liveness_handle`](crate::Store::liveness_handle)); other stores ignore
     /// it.
     pub anchored: bool,
     /// The lock delay that applies if the lease ends without being released.
-    #[doc(alias = "lock_delay")]
-    pub aftermath: LockDelay,
+    pub lock_delay: LockDelay,
     /// The claim whose lease this one takes over without the lock becoming free. Knowing its id proves that
     /// the holder agreed. This claim must have the same share as the held one.
     pub succeeds: Option<ClaimId>,

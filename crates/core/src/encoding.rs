@@ -74,7 +74,7 @@ impl Record {
     #[must_use]
     pub fn to_words(&self) -> Vec<u8> {
         let Self { kind, name, by, text, age: _ } = self;
-        write(&[kind.word(), name.as_str(), by, text])
+        write(&[kind.as_str(), name.as_str(), by, text])
     }
 
     /// Decodes a record and sets its age. Returns `None` if the line is invalid or its kind is from a later
@@ -82,7 +82,7 @@ impl Record {
     #[must_use]
     pub fn from_words(line: &[u8], age: Duration) -> Option<Self> {
         let [field, name, by, text] = <[String; 4]>::try_from(read(line)?).ok()?;
-        Some(Self { kind: RecordKind::of_word(&field)?, name: LockName::parse(&name).ok()?, by, text, age })
+        Some(Self { kind: RecordKind::parse(&field)?, name: LockName::parse(&name).ok()?, by, text, age })
     }
 }
 

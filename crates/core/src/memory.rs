@@ -95,7 +95,7 @@ impl MemoryStore {
             let granted = |entry: &QueueEntry| entry.held.as_ref().map_or(entry.since, |held| held.since);
             queue.members.retain(|entry| !everything && granted(entry) < from);
             if everything {
-                queue.shut = None;
+                queue.cooldown = None;
                 queue.tombstones = Tombstones::default();
             }
             queue.version += 1;
@@ -191,16 +191,16 @@ impl Store for MemoryStore {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
             fencing: Fencing::Strong,
-            minting: TokenSource::Counter,
-            shares: LockModeSupport::Any,
+            token_source: TokenSource::Counter,
+            lock_modes: LockModeSupport::Any,
             queueing: Queueing::OnRequest,
             expiry: Expiry::PerClaim,
             wake: Wake::Push,
-            closing: true,
-            together: true,
-            reshaping: true,
-            succession: true,
-            aftermath: true,
+            cooldown: true,
+            atomic_batch: true,
+            conversion: true,
+            transfer: true,
+            lock_delay: true,
             reach: Reach::Process,
             ttl: Duration::from_millis(100)..=Duration::from_secs(24 * 60 * 60),
         }
@@ -304,7 +304,7 @@ impl Store for MemoryStore {
         Ok(listed.map(|(name, _)| name.clone()).take(1000).collect())
     }
 
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
+    async fn liveness_handle(&self) -> Result<Option<LivenessHandle>> {
         Ok(None)
     }
 
@@ -332,7 +332,7 @@ impl Ledger for MemoryStore {
         Ok(MarkerOutcome::Made)
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let now = self.0.clock.now();
         let inner = self.lock();
         let existing = inner

@@ -57,24 +57,21 @@ pub struct QueueEntry {
     /// The claim's owner.
     pub owner: Owner,
     /// The claim's lock mode.
-    #[doc(alias = "lock_mode")]
-    pub share: LockMode,
+    pub lock_mode: LockMode,
     /// The share that a holder is waiting to upgrade to.
-    pub wanted: Option<LockMode>,
+    pub upgrade_to: Option<LockMode>,
     /// The sequence number of the last share change.
-    pub reshape: u32,
+    pub mode_sequence: u32,
     /// The queue policy.
-    #[doc(alias = "queue_policy")]
-    pub turn: QueuePolicy,
+    pub queue_policy: QueuePolicy,
     /// The requested TTL.
     pub ttl: Duration,
     /// The lock delay that applies if the lease ends uncleanly.
-    #[doc(alias = "lock_delay")]
-    pub aftermath: LockDelay,
+    pub lock_delay: LockDelay,
     /// The owner's note.
     pub note: Note,
     /// The position in the queue. Lower is earlier.
-    pub place: u64,
+    pub position: u64,
     /// When the entry joined the queue.
     pub since: BootTime,
     /// When the entry expires unless it is refreshed or renewed.
@@ -87,15 +84,15 @@ pub struct QueueEntry {
     /// this.
     pub anchored: bool,
     /// The store's identifier for checking that the entry's process is alive.
-    pub life: Option<Arc<str>>,
+    pub liveness_id: Option<Arc<str>>,
 }
 
 impl QueueEntry {
     /// Returns the share that other claims must leave room for. During a pending upgrade this is the wanted
     /// share, so that new claims cannot starve the upgrade.
     #[must_use]
-    pub fn claims(&self) -> LockMode {
-        self.wanted.unwrap_or(self.share)
+    pub fn reserved_mode(&self) -> LockMode {
+        self.upgrade_to.unwrap_or(self.lock_mode)
     }
 }
 
@@ -107,7 +104,7 @@ pub struct Held {
     /// The first token of the reserved range.
     pub first: Token,
     /// The number of tokens in the range.
-    pub run: u32,
+    pub tokens: u32,
     /// When the lock was granted.
     pub since: BootTime,
     /// The number of renewals.
@@ -141,8 +138,7 @@ pub struct Queue {
     /// The holders and waiters, ordered by position.
     pub members: Vec<QueueEntry>,
     /// The cooldown, if one is in effect.
-    #[doc(alias = "cooldown")]
-    pub shut: Option<StoredCooldown>,
+    pub cooldown: Option<StoredCooldown>,
     /// The ids of claims that have ended.
     pub tombstones: Tombstones,
     /// Increases with each change that a client may be waiting for.
@@ -153,7 +149,7 @@ impl Queue {
     /// Returns whether the store has nothing left to keep for this lock.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.members.is_empty() && self.shut.is_none() && self.tombstones.is_empty()
+        self.members.is_empty() && self.cooldown.is_none() && self.tombstones.is_empty()
     }
 
     fn add_tombstone(&mut self, id: ClaimId, until: BootTime) {

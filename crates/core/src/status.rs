@@ -59,7 +59,7 @@ pub enum BatchResult {
         /// The index of the first claim that was blocked.
         index: usize,
         /// That claim's status.
-        standing: ClaimStatus,
+        status: ClaimStatus,
     },
 }
 
@@ -173,12 +173,11 @@ pub struct Entry {
     /// The claim's owner.
     pub owner: Owner,
     /// The claim's lock mode.
-    #[doc(alias = "lock_mode")]
-    pub share: LockMode,
+    pub lock_mode: LockMode,
     /// The share that a holder is waiting to upgrade to.
-    pub wanted: Option<LockMode>,
+    pub upgrade_to: Option<LockMode>,
     /// The sequence number of the last share change.
-    pub reshape: u32,
+    pub mode_sequence: u32,
     /// The owner's note.
     pub note: Note,
     /// The fencing token, for a holder.

@@ -103,7 +103,7 @@ pub type OnResult<'a, T> = &'a (dyn Fn(usize, Result<T>) + Sync);
 ///     gets a new token but no extra time. Resending the held share cancels a pending upgrade, and a try
 ///     leaves no pending upgrade. Only a share that excludes its own kind may grow, so two upgrades never
 ///     wait for each other; any other upgrade is rejected. A request whose
-///     [`Claim::reshape`](crate::Claim::reshape) is older than one already executed changes nothing. A claim
+///     [`Claim::mode_sequence`](crate::Claim::mode_sequence) is older than one already executed changes nothing. A claim
 ///     that does not hold the lock keeps the share that it was submitted with.
 /// 18. **A lease can pass to another owner without the lock becoming free.** A claim that
 ///     [succeeds](crate::Claim::succeeds) a held claim, and has the same share, replaces it with a new token
@@ -187,7 +187,7 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     }
 
     /// Submits claims for several different names atomically. Either all are granted, or none is and nothing
-    /// is left in the store, whatever their [`turn`](Claim::turn). The caller can wait on the cursor of the
+    /// is left in the store, whatever their [queue policy](Claim::queue_policy). The caller can wait on the cursor of the
     /// claim that was blocked. An empty batch succeeds.
     ///
     /// # Errors
@@ -306,7 +306,7 @@ pub trait Store: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// # Errors
     ///
     /// Fails if the descriptor cannot be duplicated.
-    async fn anchor(&self) -> Result<Option<LivenessHandle>>;
+    async fn liveness_handle(&self) -> Result<Option<LivenessHandle>>;
 
     /// How much longer than the client's timeout a call may take because the link is slow; see
     /// [`RoundTrip`](crate::RoundTrip). The engine asks when the timeout has passed. The default is zero.

@@ -12,5 +12,5 @@ use windows as os;
 
 pub(crate) use os::{HAS_DRIVES, HAS_UNIX_SOCKETS, boot_nanos, on_fork, state_directory};
 
-/// What [`Store::anchor`](crate::Store::anchor) returns: an `OwnedFd` on Unix, and an `OwnedHandle` on Windows.
+/// What [`Store::liveness_handle`](crate::Store::liveness_handle) returns: an `OwnedFd` on Unix, and an `OwnedHandle` on Windows.
 pub type LivenessHandle = os::Handle;

@@ -121,9 +121,9 @@ pub trait Wrapper: fmt::Debug + fmt::Display + Send + Sync + 'static {
         self.around(Op::List, None, self.inner().scan(prefix, from)).await
     }
 
-    /// [`Store::anchor`].
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
-        self.inner().anchor().await
+    /// [`Store::liveness_handle`].
+    async fn liveness_handle(&self) -> Result<Option<LivenessHandle>> {
+        self.inner().liveness_handle().await
     }
 
     /// [`Store::extra_time`].
@@ -225,8 +225,8 @@ impl<W: Wrapper> Store for W {
         Wrapper::scan(self, prefix, from).await
     }
 
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
-        Wrapper::anchor(self).await
+    async fn liveness_handle(&self) -> Result<Option<LivenessHandle>> {
+        Wrapper::liveness_handle(self).await
     }
 
     fn extra_time(&self) -> Duration {

@@ -132,8 +132,8 @@ fn check_exclusion(granted: &[&Timeline], report: &mut Report) {
     let mut limits: BTreeMap<u32, usize> = BTreeMap::new();
     let mut taken: u64 = 0;
     for (_, edge, index) in edges {
-        let take = u64::from(granted[index].share.take());
-        let of = granted[index].share.of();
+        let take = u64::from(granted[index].lock_mode.take());
+        let of = granted[index].lock_mode.of();
         match edge {
             Edge::Request => report.contended += u64::from(!holders.is_empty()),
             Edge::End => {
@@ -209,7 +209,11 @@ fn check_queue_order(granted: &[&Timeline], report: &mut Report) {
     for later in asked {
         while let Some((_, timeline)) = queued.next_if(|(at, _)| *at < later.asked) {
             let (Some((_, token)), true) = (timeline.granted, timeline.never_expired) else { continue };
-            let class = (timeline.share.take(), timeline.share.of(), timeline.turn == QueuePolicy::Fifo);
+            let class = (
+                timeline.lock_mode.take(),
+                timeline.lock_mode.of(),
+                timeline.queue_policy == QueuePolicy::Fifo,
+            );
             let highest = classes.entry(class).or_insert((token, timeline));
             if token > highest.0 {
                 *highest = (token, timeline);

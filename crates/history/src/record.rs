@@ -40,9 +40,9 @@ pub enum EventKind {
         /// The attempt number, starting at 1.
         attempt: u32,
         /// The queue policy.
-        turn: QueuePolicy,
+        queue_policy: QueuePolicy,
         /// The lock mode.
-        share: LockMode,
+        lock_mode: LockMode,
     },
     /// The store responded that the claim is queued.
     Queued,
@@ -100,14 +100,14 @@ impl fmt::Display for Record {
         let Self { at, process, claim, what } = self;
         write!(f, "{} {process} {claim} ", at.as_nanos())?;
         match what {
-            EventKind::Asked { name, attempt, turn, share } => {
+            EventKind::Asked { name, attempt, queue_policy, lock_mode } => {
                 let name = utf8_percent_encode(name.as_str(), ESCAPED);
-                let turn = match turn {
+                let queue_policy = match queue_policy {
                     QueuePolicy::Now => "now",
                     QueuePolicy::Any => "any",
                     QueuePolicy::Fifo => "fifo",
                 };
-                write!(f, "asked {name} {attempt} {turn} {} {}", share.take(), share.of())
+                write!(f, "asked {name} {attempt} {queue_policy} {} {}", lock_mode.take(), lock_mode.of())
             }
             EventKind::Queued => f.write_str("queued"),
             EventKind::Granted { token, valid_until } => {
@@ -155,15 +155,15 @@ impl<'a> Fields<'a> {
         let name = self.text("name")?;
         let name = LockName::parse(&name).map_err(|error| RecordError(error.to_string()))?;
         let attempt = self.number("attempt")?;
-        let turn = match self.field("queue policy")? {
+        let queue_policy = match self.field("queue policy")? {
             "now" => QueuePolicy::Now,
             "any" => QueuePolicy::Any,
             "fifo" => QueuePolicy::Fifo,
             other => return Err(RecordError(format!("{other:?} is not a queue policy"))),
         };
-        let share = LockMode::from_parts(self.number("share")?, self.number("size")?);
-        let share = share.map_err(|error| RecordError(error.to_string()))?;
-        Ok(EventKind::Asked { name, attempt, turn, share })
+        let lock_mode = LockMode::from_parts(self.number("share")?, self.number("size")?);
+        let lock_mode = lock_mode.map_err(|error| RecordError(error.to_string()))?;
+        Ok(EventKind::Asked { name, attempt, queue_policy, lock_mode })
     }
 
     fn granted(&mut self) -> Result<EventKind, RecordError> {
@@ -222,11 +222,11 @@ mod tests {
     #[test]
     fn every_record_round_trips() {
         let name = LockName::parse("daily report 100%").unwrap();
-        let turn = QueuePolicy::Fifo;
-        let share = LockMode::permits(2, 5).unwrap();
+        let queue_policy = QueuePolicy::Fifo;
+        let lock_mode = LockMode::permits(2, 5).unwrap();
         let valid_until = BootTime::from_nanos(999);
         let all = [
-            EventKind::Asked { name, attempt: 2, turn, share },
+            EventKind::Asked { name, attempt: 2, queue_policy, lock_mode },
             EventKind::Queued,
             EventKind::Granted { token: Token::new(77).unwrap(), valid_until },
             EventKind::Renewed { valid_until },

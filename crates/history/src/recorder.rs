@@ -37,11 +37,16 @@ impl Recorder {
 
     /// Records an attempt to acquire `claim`.
     pub fn asked(&self, process: u32, number: u64, attempt: u32, claim: &Claim) {
-        let Claim { name, share, turn, .. } = claim;
+        let Claim { name, lock_mode, queue_policy, .. } = claim;
         self.record(
             process,
             number,
-            EventKind::Asked { name: name.clone(), attempt, turn: *turn, share: *share },
+            EventKind::Asked {
+                name: name.clone(),
+                attempt,
+                queue_policy: *queue_policy,
+                lock_mode: *lock_mode,
+            },
         );
     }
 

@@ -19,8 +19,8 @@ const SLOW_JOIN: Duration = Duration::from_millis(1500);
 pub(super) struct Timeline {
     pub(super) key: ClaimKey,
     pub(super) name: LockName,
-    pub(super) share: LockMode,
-    pub(super) turn: QueuePolicy,
+    pub(super) lock_mode: LockMode,
+    pub(super) queue_policy: QueuePolicy,
     /// When it was first requested.
     pub(super) asked: BootTime,
     /// A lower bound on when the store granted it: the time of the last request that was told to wait, or
@@ -89,15 +89,15 @@ impl Timelines {
 impl Timeline {
     fn begin(record: &Record) -> Result<Self, Violation> {
         let key = (record.process, record.claim);
-        let EventKind::Asked { name, attempt: _, turn, share } = &record.what else {
+        let EventKind::Asked { name, attempt: _, queue_policy, lock_mode } = &record.what else {
             return Err(Violation::Impossible { key, why: "no request was recorded" });
         };
         let asked = record.at;
         Ok(Self {
             key,
             name: name.clone(),
-            share: *share,
-            turn: *turn,
+            lock_mode: *lock_mode,
+            queue_policy: *queue_policy,
             asked,
             since: asked,
             queued: None,
@@ -116,9 +116,9 @@ impl Timeline {
         let at = record.at;
         let impossible = |why| Err(Violation::Impossible { key, why });
         match &record.what {
-            EventKind::Asked { name, attempt: _, turn, share } => {
+            EventKind::Asked { name, attempt: _, queue_policy, lock_mode } => {
                 self.last_request = at;
-                if (name, turn, share) != (&self.name, &self.turn, &self.share) {
+                if (name, queue_policy, lock_mode) != (&self.name, &self.queue_policy, &self.lock_mode) {
                     return impossible("a repeated request differs from the first");
                 }
             }
@@ -177,7 +177,7 @@ impl Timeline {
 
     /// Returns whether this claim must be granted before `other`, given that it was queued first.
     pub(super) fn must_precede(&self, other: &Self) -> bool {
-        let strict = self.turn == QueuePolicy::Fifo || other.turn == QueuePolicy::Fifo;
-        strict && self.never_expired && self.share.excludes(other.share)
+        let strict = self.queue_policy == QueuePolicy::Fifo || other.queue_policy == QueuePolicy::Fifo;
+        strict && self.never_expired && self.lock_mode.excludes(other.lock_mode)
     }
 }

@@ -559,7 +559,9 @@ impl Leasehold {
     ///
     /// Dropping the future has no effect.
     pub async fn liveness_fd(&self) -> Result<Option<LivenessHandle>> {
-        self.client.request(Op::Open, None, |store| async move { store.anchor().await }.boxed()).await
+        self.client
+            .request(Op::Open, None, |store| async move { store.liveness_handle().await }.boxed())
+            .await
     }
 }
 

@@ -81,7 +81,7 @@ impl Leasehold {
     /// Checks reachability, latency and clock skew.
     pub(crate) async fn check_link(&self, ttl: Duration) -> Result<Vec<Check>> {
         let mut checks =
-            vec![Check::ok("reachable", self.store_request(|store| greet(store).boxed()).await?)];
+            vec![Check::ok("reachable", self.store_request(|store| describe_store(store).boxed()).await?)];
         let clock = self.clock().clone();
         match self.sample(clock).await {
             Ok(samples) => {
@@ -129,7 +129,7 @@ impl Leasehold {
                         while clock.now() < until {
                             let started = clock.now();
                             let Some(doctor) = store.doctor() else { return Ok((what, took)) };
-                            what = doctor.bare(name).await?;
+                            what = doctor.baseline(name).await?;
                             if what.is_none() {
                                 return Ok((None, took));
                             }
@@ -209,9 +209,9 @@ struct Sample {
 /// An unused lock name. Inspecting it costs one round trip on any store.
 const PROBE_NAME: &str = "leasehold-doctor";
 
-async fn greet(store: Arc<dyn Store>) -> Result<String> {
+async fn describe_store(store: Arc<dyn Store>) -> Result<String> {
     match store.doctor() {
-        Some(doctor) => doctor.greet().await,
+        Some(doctor) => doctor.describe().await,
         None => {
             store.inspect(&LockName::parse(PROBE_NAME)?).await?;
             Ok(store.to_string())

@@ -90,7 +90,7 @@ impl Retention {
         let keep = keep.max(MIN_HISTORY_KEEP);
         // Reads that start together share a connection. One that followed the first response would open another.
         let newest = ledger.records(Some(name), RecordId(0), WINDOW);
-        let (mut records, job_markers) = try_join(newest, ledger.marks(MarkerKind::Job, name)).await?;
+        let (mut records, job_markers) = try_join(newest, ledger.markers(MarkerKind::Job, name)).await?;
         let is_job = rules.overdue.is_some()
             || records.iter().any(|(_, record)| RecordText::of(record).shows_a_job())
             || !job_markers.is_empty();

@@ -176,7 +176,7 @@ async fn all_events() -> Vec<Event> {
     for op in
         [Op::Open, Op::Claim, Op::Wait, Op::Renew, Op::Release, Op::Inspect, Op::List, Op::Ledger, Op::Close]
     {
-        events.push(Event::Asked { op, name: Some(name()), took: time, error: None });
+        events.push(Event::Request { op, name: Some(name()), took: time, error: None });
     }
     events
 }

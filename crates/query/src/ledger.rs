@@ -52,11 +52,11 @@ impl AsyncLedger<LedgerState> for ReadState {
         Box::pin(async move {
             let Self { name, short_name, pauses, markers, key, history } = self;
             let paused =
-                pauses::longest(&ledger.marks(MarkerKind::Pause, &pauses).await?, &short_name).cloned();
+                pauses::longest(&ledger.markers(MarkerKind::Pause, &pauses).await?, &short_name).cloned();
             let deadlines = read_deadlines(ledger, &name, markers && history).await;
             let markers = match key {
                 _ if !markers => Vec::new(),
-                Some(key) => ledger.marks_with_key(MarkerKind::Once, &name, &key).await?,
+                Some(key) => ledger.markers_with_key(MarkerKind::Once, &name, &key).await?,
                 None => once_markers(ledger, &name).await?,
             };
             let history = if history { read_history(ledger, &name).await? } else { History::default() };
@@ -90,13 +90,13 @@ impl AsyncLedger<Vec<LedgerState>> for ReadStates {
 }
 
 async fn once_markers(ledger: &dyn Ledger, name: &LockName) -> Result<Vec<Marker>> {
-    let mut markers = ledger.marks(MarkerKind::Once, name).await?;
+    let mut markers = ledger.markers(MarkerKind::Once, name).await?;
     markers.retain(|marker| !is_alias(marker));
     Ok(markers)
 }
 
 async fn read_deadlines(ledger: &dyn Ledger, name: &LockName, is_wanted: bool) -> Vec<Marker> {
-    if is_wanted { ledger.marks(MarkerKind::Deadline, name).await.unwrap_or_default() } else { Vec::new() }
+    if is_wanted { ledger.markers(MarkerKind::Deadline, name).await.unwrap_or_default() } else { Vec::new() }
 }
 
 async fn read_history(ledger: &dyn Ledger, name: &LockName) -> Result<History> {
@@ -206,6 +206,6 @@ pub struct ListMarkers {
 
 impl AsyncLedger<Vec<Marker>> for ListMarkers {
     fn run(self, ledger: &dyn Ledger) -> LedgerFuture<'_, Vec<Marker>> {
-        Box::pin(async move { ledger.marks(self.kind, &self.name).await })
+        Box::pin(async move { ledger.markers(self.kind, &self.name).await })
     }
 }

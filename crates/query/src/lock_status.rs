@@ -170,7 +170,7 @@ impl LockStatus {
 
 impl LockKind {
     fn of(snapshot: &Snapshot) -> Option<Self> {
-        Some(match snapshot.holders.first().or(snapshot.waiters.first())?.share {
+        Some(match snapshot.holders.first().or(snapshot.waiters.first())?.lock_mode {
             LockMode::EXCLUSIVE => Self::Mutex,
             LockMode::SHARED | LockMode::UPGRADEABLE => Self::Rwlock,
             _ => Self::Semaphore,

@@ -75,7 +75,7 @@ pub async fn waiting_for_each(
 /// The owner id of a holder that may have only reserved the lock.
 fn exclusive_holder(snapshot: &Snapshot) -> Option<String> {
     let holder = snapshot.holders.first();
-    let holder = holder.filter(|entry| entry.share == LockMode::EXCLUSIVE && !view::is_foreign(entry))?;
+    let holder = holder.filter(|entry| entry.lock_mode == LockMode::EXCLUSIVE && !view::is_foreign(entry))?;
     Some(holder.owner.id())
 }
 

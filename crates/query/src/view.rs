@@ -42,7 +42,7 @@ impl State {
             None => Self::Free,
             Some(_) if holders.iter().all(Entry::has_expired) => Self::Expired,
             Some(_) if holders.iter().any(Entry::is_late) => Self::Suspect,
-            Some(holder) if holder.share == LockMode::EXCLUSIVE => Self::Held,
+            Some(holder) if holder.lock_mode == LockMode::EXCLUSIVE => Self::Held,
             Some(_) => Self::Shared,
         }
     }

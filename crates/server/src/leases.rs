@@ -80,7 +80,7 @@ impl Leases {
             ),
             (!self.shares_claims(), "Idempotency-Key is refused"),
             (store.queueing == Queueing::Never, "fair is refused"),
-            (store.shares == LockModeSupport::Exclusive, "shared and slots are refused"),
+            (store.lock_modes == LockModeSupport::Exclusive, "shared and slots are refused"),
             (self.routing.is_some(), "locks that the configuration puts into another store are refused"),
         ];
         limits.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()

@@ -232,7 +232,7 @@ impl Stats {
     }
 
     pub(crate) fn probed(&self, took: Duration, error: Option<Error>) {
-        self.metrics.on(&Event::Asked { op: Op::Inspect, name: None, took, error });
+        self.metrics.on(&Event::Request { op: Op::Inspect, name: None, took, error });
     }
 }
 

@@ -100,8 +100,8 @@ mod tests {
         let clock = Clock::kept(move || Duration::from_secs(read.load(Ordering::SeqCst)));
         let client = Leasehold::builder().clock(clock.clone()).memory();
         let lease = client.lock("x").ttl(Duration::from_secs(60)).acquire().await.unwrap();
-        let recorder = MemoryRecorder::by(clock.clone(), 1.0, 1);
-        recorder.asks(lease.name());
+        let recorder = MemoryRecorder::with_clock(clock.clone(), 1.0, 1);
+        recorder.record_acquire(lease.name());
         seconds.fetch_add(before, Ordering::SeqCst);
         let acquire = async {
             seconds.fetch_add(during, Ordering::SeqCst);

@@ -47,7 +47,7 @@ pub struct ContenderArgs {
     pub fair: bool,
     /// Continue after store errors.
     #[arg(long)]
-    pub patient: bool,
+    pub continue_after_errors: bool,
     /// The random seed.
     #[arg(long)]
     pub seed: u64,
@@ -114,8 +114,19 @@ impl Observer for FileRecorder {
 impl ContenderArgs {
     /// Converts back to command-line arguments.
     #[must_use]
-    pub fn words(&self) -> Vec<OsString> {
-        let Self { name, history, process, ttl_ms, until_ns, hold_us, rest_us, fair, patient, seed } = self;
+    pub fn to_args(&self) -> Vec<OsString> {
+        let Self {
+            name,
+            history,
+            process,
+            ttl_ms,
+            until_ns,
+            hold_us,
+            rest_us,
+            fair,
+            continue_after_errors,
+            seed,
+        } = self;
         let mut words: Vec<OsString> = vec!["--name".into(), name.into(), "--history".into(), history.into()];
         let numbers = [
             ("--process", u64::from(*process)),
@@ -127,7 +138,7 @@ impl ContenderArgs {
         ];
         words.extend(numbers.into_iter().flat_map(|(flag, number)| [flag.into(), number.to_string().into()]));
         words.extend(fair.then(|| "--fair".into()));
-        words.extend(patient.then(|| "--patient".into()));
+        words.extend(continue_after_errors.then(|| "--continue-after-errors".into()));
         words
     }
 
@@ -136,7 +147,7 @@ impl ContenderArgs {
     ///
     /// # Errors
     ///
-    /// Returns store errors, unless `patient` is set, and an error if the history file cannot be opened.
+    /// Returns store errors, unless `continue_after_errors` is set, and an error if the history file cannot be opened.
     ///
     /// # Panics
     ///
@@ -152,7 +163,7 @@ impl ContenderArgs {
         let client = loop {
             match open(recorder.clone()).await {
                 Ok(client) => break client,
-                Err(error) if !self.patient => return Err(error),
+                Err(error) if !self.continue_after_errors => return Err(error),
                 Err(_) if clock.now() >= until => return Ok(()),
                 Err(_) => clock.sleep_until(clock.now().after(RETRY_DELAY)).await,
             }
@@ -167,7 +178,7 @@ impl ContenderArgs {
             match self.hold_once(&lock, &recorder, &clock, until).await {
                 Ok(()) => {}
                 Err(Error::Store(_) | Error::Lost(_) | Error::Busy(_) | Error::TimedOut { .. })
-                    if self.patient =>
+                    if self.continue_after_errors =>
                 {
                     clock.sleep_until(clock.now().after(RETRY_DELAY)).await;
                 }
@@ -175,7 +186,7 @@ impl ContenderArgs {
             }
         }
         match client.close().await {
-            Err(error) if !self.patient => Err(error.into()),
+            Err(error) if !self.continue_after_errors => Err(error.into()),
             _ => Ok(()),
         }
     }
@@ -201,9 +212,9 @@ impl ContenderArgs {
     ) -> Result<(), Error> {
         recorder.claim.fetch_add(1, Ordering::SeqCst);
         let name = LockName::parse(&self.name)?;
-        let share = LockMode::EXCLUSIVE;
-        let turn = if self.fair { QueuePolicy::Fifo } else { QueuePolicy::Any };
-        recorder.write(EventKind::Asked { name, attempt: 1, turn, share });
+        let lock_mode = LockMode::EXCLUSIVE;
+        let queue_policy = if self.fair { QueuePolicy::Fifo } else { QueuePolicy::Any };
+        recorder.write(EventKind::Asked { name, attempt: 1, queue_policy, lock_mode });
         let blocking = self.process % 3 == 2;
         let acquired = tokio::select! {
             delivery = receive(clock, blocking, lock.acquire()) => delivery.map(Some),
@@ -289,10 +300,10 @@ mod tests {
             hold_us: 4,
             rest_us: 5,
             fair: true,
-            patient: false,
+            continue_after_errors: false,
             seed: u64::MAX,
         };
-        let words = [vec!["contender".into()], args.words()].concat();
+        let words = [vec!["contender".into()], args.to_args()].concat();
         assert_eq!(format!("{:?}", Cli::parse_from(words).part), format!("{args:?}"));
     }
 }

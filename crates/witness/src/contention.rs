@@ -32,22 +32,22 @@ pub struct ContentionTest {
     /// The number of concurrent contenders.
     pub processes: u32,
     /// The duration of the test.
-    pub lasting: Duration,
+    pub duration: Duration,
     /// The TTL of each lease.
     pub ttl: Duration,
     /// The maximum time of a normal hold.
-    pub hold: Duration,
+    pub max_hold: Duration,
     /// The maximum pause between a contender's leases. Without pauses all contenders are always queued, and
     /// none arrives while the lock is held.
-    pub rest: Duration,
+    pub max_rest: Duration,
     /// Whether contenders use strict FIFO order.
     pub fair: bool,
     /// Whether holders and waiters are killed and frozen.
-    pub disturbed: bool,
+    pub inject_faults: bool,
     /// Whether contenders continue after store errors.
-    pub patient: bool,
+    pub continue_after_errors: bool,
     /// The maximum interval between injected faults. Each killed holder blocks the others for a TTL.
-    pub calm: Duration,
+    pub max_fault_interval: Duration,
     /// The random seed.
     pub seed: u64,
 }
@@ -62,7 +62,7 @@ pub struct ContentionResult {
     /// The number of processes frozen for longer than the TTL.
     pub freezes: u32,
     /// The longest scheduling delay of the supervising process.
-    pub starved: Duration,
+    pub max_scheduling_delay: Duration,
     /// The holders and waiters still in the store long after all contenders exited.
     pub orphans: usize,
 }
@@ -74,9 +74,9 @@ impl ContentionResult {
     ///
     /// Returns an error for overlapping leases, decreasing tokens, orphans or a late recovery. Also fails a
     /// run with too little activity, because uncontended leases cannot overlap.
-    pub fn judge(&self, report: &Report, test: &ContentionTest) -> Result<(), BoxError> {
+    pub fn check(&self, report: &Report, test: &ContentionTest) -> Result<(), BoxError> {
         self.check_recovery(test)?;
-        report.judge(&test.least()).map_err(|failure| failure.to_string().into())
+        report.judge(&test.min_activity()).map_err(|failure| failure.to_string().into())
     }
 
     /// Checks that nothing was left in the store, and that every killed holder was succeeded in time.
@@ -89,7 +89,7 @@ impl ContentionResult {
             return Err(format!("{} holders or waiters were left behind", self.orphans).into());
         }
         let late = takeovers(&self.history).pop().unwrap_or_default();
-        if late > test.most_after_death() {
+        if late > test.max_takeover_time() {
             return Err(format!("takeover from a killed holder was too slow: {late:.2?}").into());
         }
         Ok(())
@@ -99,16 +99,16 @@ impl ContentionResult {
 impl ContentionTest {
     /// Returns the counts that a run must reach to be conclusive: half of what is usual.
     #[must_use]
-    pub fn least(&self) -> MinActivity {
-        let seconds = self.lasting.as_secs();
-        let faults = (self.lasting.as_millis() / (2 * self.calm).as_millis().max(1)) as u64;
+    pub fn min_activity(&self) -> MinActivity {
+        let seconds = self.duration.as_secs();
+        let faults = (self.duration.as_millis() / (2 * self.max_fault_interval).as_millis().max(1)) as u64;
         MinActivity { grants: 5 * seconds, contended: seconds, faults }
     }
 
     /// Returns the maximum time from a holder's death to the next grant, if no other process dies. Some
     /// stores notice a death only after twice the TTL.
     #[must_use]
-    pub fn most_after_death(&self) -> Duration {
+    pub fn max_takeover_time(&self) -> Duration {
         self.ttl * 2 + DEAD_WAITER_DELAY
     }
 }
@@ -137,7 +137,7 @@ struct Supervisor<'a> {
     takeover_seen: bool,
     kills: u32,
     freezes: u32,
-    starved: Duration,
+    max_scheduling_delay: Duration,
 }
 
 /// Runs a contention test and collects its history. `client` inspects the same store meanwhile, the history
@@ -161,7 +161,7 @@ pub async fn run(
         test,
         folder,
         command,
-        until: clock.now().after(test.lasting),
+        until: clock.now().after(test.duration),
         clock: clock.clone(),
         contenders: HashMap::new(),
         next: 1,
@@ -171,13 +171,13 @@ pub async fn run(
         takeover_seen: false,
         kills: 0,
         freezes: 0,
-        starved: Duration::ZERO,
+        max_scheduling_delay: Duration::ZERO,
     };
     for _ in 0..test.processes {
         supervisor.start()?;
     }
     while clock.now() < supervisor.until {
-        if test.disturbed {
+        if test.inject_faults {
             supervisor.inject_fault(client).await?;
         } else {
             clock.sleep_until(supervisor.until).await;
@@ -186,8 +186,8 @@ pub async fn run(
     supervisor.thaw(true)?;
     supervisor.wait().await?;
     let orphans = orphans(client, test).await?;
-    let Supervisor { kills, freezes, starved, .. } = supervisor;
-    Ok(ContentionResult { history: read_histories(folder)?, kills, freezes, starved, orphans })
+    let Supervisor { kills, freezes, max_scheduling_delay, .. } = supervisor;
+    Ok(ContentionResult { history: read_histories(folder)?, kills, freezes, max_scheduling_delay, orphans })
 }
 
 /// Reads the records that all processes have written so far.
@@ -213,10 +213,10 @@ impl Supervisor<'_> {
             process: number,
             ttl_ms: saturating_u64(test.ttl.as_millis()),
             until_ns: self.until.as_nanos(),
-            hold_us: saturating_u64(test.hold.as_micros()),
-            rest_us: saturating_u64(test.rest.as_micros()),
+            hold_us: saturating_u64(test.max_hold.as_micros()),
+            rest_us: saturating_u64(test.max_rest.as_micros()),
             fair: test.fair,
-            patient: test.patient,
+            continue_after_errors: test.continue_after_errors,
             seed: self.rng.u64(..),
         };
         let mut command = (self.command)(&args);
@@ -233,10 +233,10 @@ impl Supervisor<'_> {
 
     /// Waits for a random time, then kills or freezes a contender.
     async fn inject_fault(&mut self, client: &Leasehold) -> Result<(), BoxError> {
-        let pause = self.test.calm.mul_f64(0.04 + 0.96 * self.rng.f64());
+        let pause = self.test.max_fault_interval.mul_f64(0.04 + 0.96 * self.rng.f64());
         let wanted = self.clock.now().after(pause);
         self.clock.sleep_until(wanted).await;
-        self.starved = self.starved.max(self.clock.now().since(wanted));
+        self.max_scheduling_delay = self.max_scheduling_delay.max(self.clock.now().since(wanted));
         self.thaw(false)?;
         // Holder deaths matter most, but each leaves the lock idle for a TTL, so target the holder only
         // sometimes.
@@ -264,7 +264,7 @@ impl Supervisor<'_> {
         let snapshot = match inspect(client, &self.test.name).await {
             Ok(snapshot) => snapshot,
             // The store was stopped on purpose, and the test continues.
-            Err(_) if self.test.patient => return Ok(None),
+            Err(_) if self.test.continue_after_errors => return Ok(None),
             Err(error) => return Err(error),
         };
         let pid = snapshot.holders.first().map(|holder| holder.owner.pid);
@@ -274,13 +274,13 @@ impl Supervisor<'_> {
     /// Stops the current holder and returns its process id. Leases are held so briefly that a running holder
     /// would release before it could be killed.
     async fn stop_holder(&self, client: &Leasehold) -> Result<Option<u32>, BoxError> {
-        let end = self.clock.now().after(self.test.rest);
+        let end = self.clock.now().after(self.test.max_rest);
         for _ in 0..MAX_STOP_ATTEMPTS {
             let pid = match self.running_holder(client).await? {
                 Some(pid) => pid,
                 // All contenders may be resting.
                 None if self.clock.now() < end => {
-                    tokio::time::sleep(self.test.rest / MAX_STOP_ATTEMPTS).await;
+                    tokio::time::sleep(self.test.max_rest / MAX_STOP_ATTEMPTS).await;
                     continue;
                 }
                 None => return Ok(None),
@@ -299,7 +299,7 @@ impl Supervisor<'_> {
 
     /// Injects no faults until another process holds the lock, so that the takeover time can be measured.
     async fn await_takeover(&mut self, client: &Leasehold) -> Result<(), BoxError> {
-        let end = self.clock.now().after(self.test.most_after_death()).min(self.until);
+        let end = self.clock.now().after(self.test.max_takeover_time()).min(self.until);
         while !self.takeover_seen && self.clock.now() < end {
             // The killed process is no longer a contender, so any match is a new holder.
             self.takeover_seen = self.running_holder(client).await?.is_some();
@@ -381,7 +381,7 @@ async fn inspect(client: &Leasehold, name: &str) -> Result<Snapshot, BoxError> {
 /// Returns how many holders and waiters remain after the entries of dead processes should have expired.
 async fn orphans(client: &Leasehold, test: &ContentionTest) -> Result<usize, BoxError> {
     let clock = client.clock();
-    let end = clock.now().after(test.most_after_death() + SLOW_WAITER_TTL);
+    let end = clock.now().after(test.max_takeover_time() + SLOW_WAITER_TTL);
     loop {
         let snapshot = inspect(client, &test.name).await?;
         let left = snapshot.holders.len() + snapshot.waiters.len();

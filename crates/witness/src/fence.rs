@@ -40,7 +40,7 @@ pub struct WriteTotals {
     /// Accepted writes that are missing at the end, or were accepted after one with a higher token.
     pub lost: u64,
     /// Writes to the unfenced resource that are missing at the end.
-    pub lost_open: u64,
+    pub lost_unfenced: u64,
 }
 
 impl Fence {
@@ -82,7 +82,7 @@ impl Fence {
 
     /// Returns the current totals.
     #[must_use]
-    pub fn books(&self) -> WriteTotals {
+    pub fn totals(&self) -> WriteTotals {
         let mut totals = WriteTotals::default();
         for sets in self.sets().iter() {
             let Sets { highest: _, fenced, unfenced, accepted, written, refused } = sets;
@@ -91,7 +91,7 @@ impl Fence {
             totals.refused += refused;
             totals.lost += accepted.iter().filter(|(_, one)| missing(fenced, one)).count() as u64;
             totals.lost += accepted.windows(2).filter(|two| two[0].0 > two[1].0).count() as u64;
-            totals.lost_open += written.iter().filter(|one| missing(unfenced, one)).count() as u64;
+            totals.lost_unfenced += written.iter().filter(|one| missing(unfenced, one)).count() as u64;
         }
         totals
     }
@@ -124,7 +124,7 @@ mod tests {
         let new = fence.read(0, token(2));
         fence.write(0, token(2), new, 20);
         fence.write(0, token(1), old, 10);
-        assert_eq!(fence.books(), WriteTotals { accepted: 1, refused: 1, lost: 0, lost_open: 1 });
+        assert_eq!(fence.totals(), WriteTotals { accepted: 1, refused: 1, lost: 0, lost_unfenced: 1 });
     }
 
     #[test]
@@ -134,7 +134,7 @@ mod tests {
         let two = fence.read(0, token(1));
         fence.write(0, token(1), one, 10);
         fence.write(0, token(1), two, 20);
-        assert_eq!(fence.books(), WriteTotals { accepted: 2, refused: 0, lost: 1, lost_open: 1 });
+        assert_eq!(fence.totals(), WriteTotals { accepted: 2, refused: 0, lost: 1, lost_unfenced: 1 });
     }
 
     #[test]
@@ -145,6 +145,6 @@ mod tests {
             let read = fence.read(name, token(number));
             fence.write(name, token(number), read, number);
         }
-        assert_eq!(fence.books(), WriteTotals { accepted: 4, refused: 0, lost: 0, lost_open: 0 });
+        assert_eq!(fence.totals(), WriteTotals { accepted: 4, refused: 0, lost: 0, lost_unfenced: 0 });
     }
 }

@@ -9,7 +9,7 @@ use leasehold_core::TokenSource;
 pub fn counts(client: &Leasehold) -> Vec<(&'static str, u64)> {
     let Paths { direct, batched, queued, handed_off, stale, has_direct } = paths(client);
     // A local handoff takes its token from a reserved range.
-    let has_ranges = client.capabilities().minting == TokenSource::Counter;
+    let has_ranges = client.capabilities().token_source == TokenSource::Counter;
     let all = [
         has_direct.then_some(("direct", direct)),
         Some(("batched", batched)),

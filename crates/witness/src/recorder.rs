@@ -12,7 +12,7 @@ use leasehold_history::{DELIVERED_LOST, EventKind, Record};
 #[derive(Debug)]
 pub struct MemoryRecorder {
     clock: Clock,
-    pace: f64,
+    clock_rate: f64,
     process: u32,
     inner: Mutex<Inner>,
 }
@@ -37,19 +37,19 @@ impl MemoryRecorder {
     /// Creates a recorder for `process` that uses the system clock.
     #[must_use]
     pub fn new(process: u32) -> Self {
-        Self::by(Clock::system(), 1.0, process)
+        Self::with_clock(Clock::system(), 1.0, process)
     }
 
-    /// Creates a recorder that uses a clock shared by all recorders. The client's own clock runs `pace` times
+    /// Creates a recorder that uses a clock shared by all recorders. The client's own clock runs `clock_rate` times
     /// as fast.
     #[must_use]
-    pub fn by(clock: Clock, pace: f64, process: u32) -> Self {
-        Self { clock, pace, process, inner: Mutex::default() }
+    pub fn with_clock(clock: Clock, clock_rate: f64, process: u32) -> Self {
+        Self { clock, clock_rate, process, inner: Mutex::default() }
     }
 
     /// Converts a lease's remaining time on the client's clock to a deadline on the shared clock.
     fn until(&self, now: BootTime, remaining: Duration) -> BootTime {
-        now.after(remaining.div_f64(self.pace))
+        now.after(remaining.div_f64(self.clock_rate))
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -57,25 +57,25 @@ impl MemoryRecorder {
     }
 
     /// Records the start of an acquire.
-    pub fn asks(&self, name: &LockName) {
+    pub fn record_acquire(&self, name: &LockName) {
         let mut inner = self.lock();
         inner.claim += 1;
         let name = name.clone();
-        let share = LockMode::EXCLUSIVE;
+        let lock_mode = LockMode::EXCLUSIVE;
         inner.write(
             self.clock.now(),
             self.process,
-            EventKind::Asked { name, attempt: 1, turn: QueuePolicy::Any, share },
+            EventKind::Asked { name, attempt: 1, queue_policy: QueuePolicy::Any, lock_mode },
         );
     }
 
     /// Records that the acquire was abandoned.
-    pub fn gives_up(&self) {
+    pub fn record_abandon(&self) {
         self.lock().write(self.clock.now(), self.process, EventKind::GaveUp);
     }
 
     /// Records a grant.
-    pub fn got(&self, lease: &Lease) {
+    pub fn record_grant(&self, lease: &Lease) {
         self.granted(lease, false);
     }
 
@@ -90,7 +90,7 @@ impl MemoryRecorder {
     }
 
     /// Records the loss of the lease, unless it is already recorded.
-    pub fn loses(&self) {
+    pub fn record_loss(&self) {
         let mut inner = self.lock();
         if inner.held.take().is_some() {
             inner.write(self.clock.now(), self.process, EventKind::Lost);
@@ -99,7 +99,7 @@ impl MemoryRecorder {
 
     /// Records the start of a release. Returns `false`, and records nothing, if the lease is already known to
     /// be lost.
-    pub fn gives_back(&self) -> bool {
+    pub fn record_release(&self) -> bool {
         let mut inner = self.lock();
         let held = inner.held.take().is_some();
         if held {
@@ -109,7 +109,7 @@ impl MemoryRecorder {
     }
 
     /// Records that the store acknowledged the release.
-    pub fn given_back(&self) {
+    pub fn record_release_ack(&self) {
         self.lock().write(self.clock.now(), self.process, EventKind::Released);
     }
 

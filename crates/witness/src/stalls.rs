@@ -30,7 +30,7 @@ pub struct StallTest {
     /// The TTL of each lease.
     pub ttl: Duration,
     /// The duration of the test.
-    pub lasting: Duration,
+    pub duration: Duration,
     /// How much longer it may run while something is [untested](StallResult::untested).
     pub overtime: Duration,
 }
@@ -38,8 +38,8 @@ pub struct StallTest {
 impl StallTest {
     /// Creates a test without overtime.
     #[must_use]
-    pub fn new(name: &str, ttl: Duration, lasting: Duration) -> Self {
-        Self { name: name.to_owned(), ttl, lasting, overtime: Duration::ZERO }
+    pub fn new(name: &str, ttl: Duration, duration: Duration) -> Self {
+        Self { name: name.to_owned(), ttl, duration, overtime: Duration::ZERO }
     }
 }
 
@@ -132,7 +132,7 @@ impl Run<'_> {
     }
 
     async fn ended(&self) {
-        sleep(self.test.lasting).await;
+        sleep(self.test.duration).await;
         let limit = self.now().after(self.test.overtime);
         while self.now() < limit && !self.untested().is_empty() {
             sleep(STEP).await;
@@ -220,9 +220,13 @@ impl Run<'_> {
     async fn enter(&self, client: &Leasehold, name: &LockName, blocking: bool) -> Result<Option<Block>> {
         let claim = self.claims.get() + 1;
         self.claims.set(claim);
-        let turn = QueuePolicy::Any;
-        let share = LockMode::EXCLUSIVE;
-        self.record(self.now(), claim, EventKind::Asked { name: name.clone(), attempt: 1, turn, share });
+        let queue_policy = QueuePolicy::Any;
+        let lock_mode = LockMode::EXCLUSIVE;
+        self.record(
+            self.now(),
+            claim,
+            EventKind::Asked { name: name.clone(), attempt: 1, queue_policy, lock_mode },
+        );
         let lock = client.lock(name.as_str()).ttl(self.test.ttl);
         let acquired = tolerate_faults(receive(client.clock(), blocking, lock.acquire()).await)?;
         Ok(acquired.map(|delivery| {

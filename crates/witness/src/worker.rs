@@ -22,7 +22,7 @@ pub struct Workload {
     pub names: Vec<&'static str>,
     /// The number of clients that each hold one lock for long periods, so that every fault hits a holder that
     /// must be notified.
-    pub keepers: usize,
+    pub long_holders: usize,
     /// The TTL of every lease.
     pub ttl: Duration,
     /// The resource that the locks protect.
@@ -32,12 +32,12 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Creates the shared state. The first `keepers` clients each hold one of `names`, and the others mostly
+    /// Creates the shared state. The first `long_holders` clients each hold one of `names`, and the others mostly
     /// compete for the rest.
     #[must_use]
-    pub fn new(names: &[&'static str], keepers: usize, ttl: Duration) -> Arc<Self> {
+    pub fn new(names: &[&'static str], long_holders: usize, ttl: Duration) -> Arc<Self> {
         let fence = Fence::new(names.len());
-        Arc::new(Self { names: names.to_vec(), keepers, ttl, fence, stop: watch::Sender::new(false) })
+        Arc::new(Self { names: names.to_vec(), long_holders, ttl, fence, stop: watch::Sender::new(false) })
     }
 
     fn is_running(&self) -> bool {
@@ -61,7 +61,7 @@ pub struct Worker {
     blocking: AtomicBool,
     stalling: watch::Sender<bool>,
     /// Its history recorder, which must observe the client passed to [`contend`](Self::contend).
-    pub pen: Arc<MemoryRecorder>,
+    pub recorder: Arc<MemoryRecorder>,
 }
 
 impl Worker {
@@ -75,7 +75,7 @@ impl Worker {
             brief: AtomicBool::new(false),
             blocking: AtomicBool::new(false),
             stalling: watch::Sender::new(false),
-            pen: Arc::new(recorder),
+            recorder: Arc::new(recorder),
         })
     }
 
@@ -106,7 +106,7 @@ impl Worker {
         let lock = client.lock(name).ttl(ttl);
         let acquire =
             receive(client.clock(), self.blocking.load(Ordering::Relaxed), lock.acquire_within(ttl * 2));
-        if self.number < self.workload.keepers || rng.u8(..STALL_ONE_IN) > 0 {
+        if self.number < self.workload.long_holders || rng.u8(..STALL_ONE_IN) > 0 {
             return acquire.await;
         }
         let after = if rng.bool() { Duration::ZERO } else { (ttl / 10).mul_f64(rng.f64()) };
@@ -118,12 +118,12 @@ impl Worker {
 
     async fn hold(&self, name: usize, delivery: Delivery, rng: &mut fastrand::Rng, new: u64) -> Check {
         let Delivery { lease, was_lost } = delivery;
-        self.pen.granted(&lease, was_lost);
+        self.recorder.granted(&lease, was_lost);
         let read = self.workload.fence.read(name, lease.token());
         // Occasionally hold long enough for another holder to overlap, or to need a renewal.
         let hold = match rng.u8(..20) {
             _ if self.brief.load(Ordering::Relaxed) => self.workload.ttl / 100,
-            _ if self.number < self.workload.keepers => self.workload.ttl.mul_f64(1.0 + 1.5 * rng.f64()),
+            _ if self.number < self.workload.long_holders => self.workload.ttl.mul_f64(1.0 + 1.5 * rng.f64()),
             0 => self.workload.ttl.mul_f64(0.5 + 1.5 * rng.f64()),
             1 | 2 => self.workload.ttl.mul_f64(0.1 + 0.3 * rng.f64()),
             _ => (self.workload.ttl / 100).mul_f64(rng.f64()),
@@ -134,15 +134,15 @@ impl Worker {
             () = self.workload.stopped() => {}
         }
         let Ok(token) = lease.check() else {
-            self.pen.loses();
+            self.recorder.record_loss();
             return Ok(());
         };
         self.workload.fence.write(name, token, read, new);
-        if !self.pen.gives_back() {
+        if !self.recorder.record_release() {
             return Ok(());
         }
         match call(self.blocking.load(Ordering::Relaxed), lease.release()).await {
-            Ok(()) => self.pen.given_back(),
+            Ok(()) => self.recorder.record_release_ack(),
             // The lease ended during the release, or the engine will retry it in the background.
             Err(Error::Lost(_) | Error::Store(_)) => {}
             Err(error) => return Err(error.into()),
@@ -156,22 +156,22 @@ impl Worker {
     ///
     /// Returns any error that a store fault does not explain.
     pub async fn contend(&self, client: &Leasehold) -> Check {
-        let Self { number, workload, seed, pen: recorder, .. } = self;
-        let Workload { names, keepers, .. } = &**workload;
+        let Self { number, workload, seed, recorder, .. } = self;
+        let Workload { names, long_holders, .. } = &**workload;
         let mut rng = fastrand::Rng::with_seed(*seed);
         let mut written = 0_u64;
         while workload.is_running() {
             // Mostly pick a lock that has no long-term holder, or all clients would be waiting for those.
             let name = match rng.u8(..6) {
-                _ if number < keepers => *number,
-                0 if *keepers > 0 => rng.usize(..keepers),
-                _ => rng.usize(keepers..&names.len()),
+                _ if number < long_holders => *number,
+                0 if *long_holders > 0 => rng.usize(..long_holders),
+                _ => rng.usize(long_holders..&names.len()),
             };
-            recorder.asks(&LockName::parse(names[name])?);
+            recorder.record_acquire(&LockName::parse(names[name])?);
             let acquired = tokio::select! {
                 acquired = self.acquire(client, names[name], &mut rng) => acquired,
                 () = workload.stopped() => {
-                    recorder.gives_up();
+                    recorder.record_abandon();
                     break;
                 }
             };
@@ -183,7 +183,7 @@ impl Worker {
                 }
                 // Back off before retrying, as a real program would.
                 Err(Error::TimedOut { .. } | Error::Busy(_) | Error::Store(_) | Error::Lost(_)) => {
-                    recorder.gives_up();
+                    recorder.record_abandon();
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
                 Err(error) => return Err(error.into()),

@@ -155,7 +155,7 @@ impl Scenario {
         }
         let leaked = self.leaked(&server).await;
         let workers = machines.iter().flat_map(|machine| machine.workers.take());
-        let history = workers.flat_map(|worker| worker.pen.take()).collect();
+        let history = workers.flat_map(|worker| worker.recorder.take()).collect();
         let mut paths = BTreeMap::new();
         // Direct requests need real sockets and the machine's clock.
         for (path, count) in
@@ -170,7 +170,7 @@ impl Scenario {
             windows,
             fired,
             paths,
-            writes: workload.fence.books(),
+            writes: workload.fence.totals(),
             recovered,
             leaked,
             errors: errors.take(),
@@ -190,7 +190,7 @@ impl Scenario {
         let mut tasks = Vec::new();
         for task in 0..self.tasks {
             let process = u32::try_from(number + HOSTS * machine.workers.borrow().len()).unwrap_or(u32::MAX);
-            let recorder = MemoryRecorder::by(time.clone(), machine.pace, process);
+            let recorder = MemoryRecorder::with_clock(time.clone(), machine.pace, process);
             // A host's first task may get the keeper role.
             let number = number + task * self.hosts;
             let worker = Worker::new(number, workload.clone(), self.seed ^ u64::from(process), recorder);
@@ -218,7 +218,7 @@ impl Scenario {
                     RedisStore::open_through(&url.parse::<StoreUrl>()?, clock.clone(), Arc::new(link))?;
                 let mut builder = Leasehold::builder().on_local_set().owner(owner).clock(clock).timeout(ttl);
                 for worker in &tasks {
-                    builder = builder.observer(worker.pen.clone());
+                    builder = builder.observer(worker.recorder.clone());
                 }
                 let client = builder.store(Arc::new(Buggified::new(store, points, ttl)));
                 let loops = tasks.iter().map(|worker| worker.contend(&client));
@@ -305,7 +305,7 @@ impl Scenario {
         loop {
             let last = |machine: &Machine| machine.workers.borrow().last().cloned();
             let waits: Vec<_> =
-                machines.iter().map(|machine| last(machine)?.pen.granted_after(healed)).collect();
+                machines.iter().map(|machine| last(machine)?.recorder.granted_after(healed)).collect();
             if waits.iter().all(Option::is_some) || Instant::now() >= end {
                 return waits;
             }

@@ -85,8 +85,8 @@ impl Outcome {
             violations.push(format!("{} fenced writes were lost", self.writes.lost));
         }
         let breaks = self.windows.iter().any(|window| window.breaks);
-        if self.writes.lost_open > 0 && !breaks {
-            violations.push(format!("{} unfenced writes were lost", self.writes.lost_open));
+        if self.writes.lost_unfenced > 0 && !breaks {
+            violations.push(format!("{} unfenced writes were lost", self.writes.lost_unfenced));
         }
         let late = self.recovered.iter().filter(|wait| wait.is_none()).count();
         if late > 0 {

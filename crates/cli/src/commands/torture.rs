@@ -87,14 +87,14 @@ pub(crate) async fn torture(args: TortureArgs, global: &Global, printer: Printer
     let plan = ContentionTest {
         name: format!("leasehold-torture:{}", std::process::id()),
         processes: args.processes,
-        lasting: args.lasting,
+        duration: args.lasting,
         ttl,
-        hold: MAX_HOLD,
-        rest: ttl / 20,
+        max_hold: MAX_HOLD,
+        max_rest: ttl / 20,
         fair: false,
-        disturbed: true,
-        patient: true,
-        calm: ttl * 2,
+        inject_faults: true,
+        continue_after_errors: true,
+        max_fault_interval: ttl * 2,
         seed: args.seed.unwrap_or(std::process::id().into()),
     };
     // Catch signals before any worker starts, or a signal would leave the workers running.
@@ -104,7 +104,7 @@ pub(crate) async fn torture(args: TortureArgs, global: &Global, printer: Printer
         format_args!(
             "for {}, {} processes contend for the lock {} in {} while being killed and frozen; you can \
              inject server faults meanwhile",
-            exact(plan.lasting),
+            exact(plan.duration),
             plan.processes,
             plan.name,
             format::store(client.store()),
@@ -143,7 +143,7 @@ async fn run_test(
     let directory = tempfile::tempdir()?;
     let command = |args: &ContenderArgs| {
         let mut command = Command::new(os::own_executable());
-        command.arg0("leasehold").arg(FLAG).args(args.words());
+        command.arg0("leasehold").arg(FLAG).args(args.to_args());
         command.stdout(Stdio::null()).stderr(Stdio::null());
         // Use the environment, because the URL may contain a password and arguments are public.
         let Global { store, namespace, timeout, config, .. } = global;
@@ -156,7 +156,7 @@ async fn run_test(
         command.envs(variables.into_iter().filter_map(|(name, value)| Some((name, value?))));
         command
     };
-    let stall_test = StallTest::new(&plan.name, plan.ttl, plan.lasting);
+    let stall_test = StallTest::new(&plan.name, plan.ttl, plan.duration);
     let stalled = Box::pin(async { Ok(stalls::run(&stall_test, open).await?) });
     let (result, stalled) =
         tokio::try_join!(contention::run(plan, client, directory.path(), &command), stalled)?;

@@ -118,7 +118,7 @@ impl Observer for ClientObserver {
                 drop(state);
                 printer.trace(format_args!("{name}: renewal failed, {} left: {error}", humanize(*remaining)));
             }
-            Event::Asked { op, name, took, error } => {
+            Event::Request { op, name, took, error } => {
                 store_activity::observe(*took, error.as_ref());
                 self.warn_of_unrecognized(error.as_ref());
                 let name = name.as_ref().map_or("the store", |name| name.as_str());

@@ -20,7 +20,7 @@ fn ask<T: Send + 'static>(
 /// `name` includes its namespace.
 pub(crate) fn list(client: &Leasehold, kind: MarkerKind, name: &str) -> Vec<Marker> {
     let name = LockName::parse(name).unwrap();
-    ask(client, move |ledger| Box::pin(async move { ledger.marks(kind, &name).await }))
+    ask(client, move |ledger| Box::pin(async move { ledger.markers(kind, &name).await }))
 }
 
 #[track_caller]

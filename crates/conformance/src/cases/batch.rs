@@ -186,9 +186,9 @@ async fn c16_two_claims_of_one_name_are_refused(ctx: &Context) -> Check {
     let mut names = vec!["a", "b", "a"];
     for _ in 0..2 {
         let mut claims = batch(ctx, &names)?;
-        if ctx.features.capabilities.shares == leasehold_core::LockModeSupport::Any {
+        if ctx.features.capabilities.lock_modes == leasehold_core::LockModeSupport::Any {
             // Rejected even if the two modes are compatible, because a duplicate name is a caller's mistake.
-            claims.iter_mut().for_each(|claim| claim.share = LockMode::SHARED);
+            claims.iter_mut().for_each(|claim| claim.lock_mode = LockMode::SHARED);
         }
         let Err(error) = ctx.one.claim_all(&claims).await else {
             return Err(Failure::new("a batch with a duplicate name was accepted"));
@@ -225,8 +225,8 @@ async fn c16_a_late_claim_fails_the_batch(ctx: &Context) -> Check {
 
 async fn c16_a_different_limit_fails_the_batch(ctx: &Context) -> Check {
     let mut claims = batch(ctx, &["a", "b"])?;
-    claims[1].share = LockMode::permits(1, 5)?;
-    let three = Claim { share: LockMode::permits(1, 3)?, ..ctx.attempt(&claims[1].name) };
+    claims[1].lock_mode = LockMode::permits(1, 5)?;
+    let three = Claim { lock_mode: LockMode::permits(1, 3)?, ..ctx.attempt(&claims[1].name) };
     ctx.two.granted(&three).await?;
     let Err(error) = ctx.one.claim_all(&claims).await else {
         return Err(Failure::new("permits of 3 and of 5 were accepted on one lock"));
@@ -269,7 +269,7 @@ async fn c16_a_waiter_for_one_lock_is_woken(ctx: &Context) -> Check {
 async fn c16_readers_of_several_names_hold_together(ctx: &Context) -> Check {
     let readers = || -> Check<Vec<Claim>> {
         let claims = batch(ctx, &["a", "b"])?.into_iter();
-        Ok(claims.map(|claim| Claim { share: LockMode::SHARED, ..claim }).collect())
+        Ok(claims.map(|claim| Claim { lock_mode: LockMode::SHARED, ..claim }).collect())
     };
     let first = readers()?;
     let second = readers()?;

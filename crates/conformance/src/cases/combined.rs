@@ -37,7 +37,7 @@ async fn combined_a_marked_key_is_not_granted(ctx: &Context) -> Check {
     let claim = begin(ctx, &marker).await?;
     ctx.two.waits(&ctx.attempt(&marker.name)).await?;
     ensure!(
-        two.marks(marker.kind, &marker.name).await?.len() == 1,
+        two.markers(marker.kind, &marker.name).await?.len() == 1,
         "the room for a marker must not be read as one"
     );
     let (outcome, is_released) = combined(ctx)?.mark_and_release(&marker, claim.id).await?;
@@ -134,7 +134,7 @@ async fn combined_a_transaction_removes_and_creates_markers(ctx: &Context) -> Ch
         "only the marker with another text must stay: {outcomes:?}"
     );
     let (found, other) =
-        try_join(two.marks(MarkerKind::Once, &job), two.marks(MarkerKind::Once, &elsewhere.name)).await?;
+        try_join(two.markers(MarkerKind::Once, &job), two.markers(MarkerKind::Once, &elsewhere.name)).await?;
     let mut texts: Vec<_> = found.iter().map(|marker| (marker.key.as_str(), marker.text.as_str())).collect();
     texts.sort_unstable();
     ensure!(

@@ -25,20 +25,20 @@ super::cases! {
     c17_a_conversion_dropped_at_any_poll_can_be_withdrawn [Conversion, LockModes],
 }
 
-/// Returns the claim's next conversion request, to `share`.
-pub(super) fn converted(claim: &Claim, share: LockMode) -> Claim {
-    Claim { share, reshape: claim.reshape + 1, ..claim.clone() }
+/// Returns the claim's next conversion request, to `lock_mode`.
+pub(super) fn converted(claim: &Claim, lock_mode: LockMode) -> Claim {
+    Claim { lock_mode, mode_sequence: claim.mode_sequence + 1, ..claim.clone() }
 }
 
 /// Acquires a claim in the given mode.
-pub(super) async fn acquire(client: &Client, ctx: &Context, text: &str, share: LockMode) -> Check<Claim> {
-    let claim = Claim { share, ..ctx.claim(&name(text)?) };
+pub(super) async fn acquire(client: &Client, ctx: &Context, text: &str, lock_mode: LockMode) -> Check<Claim> {
+    let claim = Claim { lock_mode, ..ctx.claim(&name(text)?) };
     client.granted(&claim).await?;
     Ok(claim)
 }
 
 pub(super) fn reader(ctx: &Context, text: &str) -> Check<Claim> {
-    Ok(Claim { share: LockMode::SHARED, ..ctx.attempt(&name(text)?) })
+    Ok(Claim { lock_mode: LockMode::SHARED, ..ctx.attempt(&name(text)?) })
 }
 
 async fn c17_a_downgrade_is_immediate_and_keeps_the_token(ctx: &Context) -> Check {
@@ -48,22 +48,26 @@ async fn c17_a_downgrade_is_immediate_and_keeps_the_token(ctx: &Context) -> Chec
     for (less, beside) in
         [(LockMode::UPGRADEABLE, LockMode::SHARED), (LockMode::SHARED, LockMode::UPGRADEABLE)]
     {
-        let less = Claim { reshape: 1 + u32::from(less == LockMode::SHARED), share: less, ..writer.clone() };
+        let less = Claim {
+            mode_sequence: 1 + u32::from(less == LockMode::SHARED),
+            lock_mode: less,
+            ..writer.clone()
+        };
         let again = ctx.one.granted(&less).await?;
         ensure!(again.token == grant.token, "a downgrade must keep the token: {again:?} after {grant:?}");
         ensure!(again.ttl <= grant.ttl, "a conversion must not extend the lease: {again:?} after {grant:?}");
         ctx.one.renewed(&less, again.token).await?;
-        ctx.two.granted(&Claim { share: beside, ..ctx.attempt(&writer.name) }).await?;
+        ctx.two.granted(&Claim { lock_mode: beside, ..ctx.attempt(&writer.name) }).await?;
         ctx.two.waits(&ctx.attempt(&writer.name)).await?;
     }
     let holders = ctx.two.inspect(&writer.name).await?.holders;
-    ensure!(holders.len() == 3 && holders[0].share == LockMode::SHARED, "{holders:?}");
+    ensure!(holders.len() == 3 && holders[0].lock_mode == LockMode::SHARED, "{holders:?}");
     ctx.one.release_held(&writer).await
 }
 
 async fn c17_a_downgrade_admits_readers_and_no_writer(ctx: &Context) -> Check {
     let writer = acquire(&ctx.one, ctx, "rw", LockMode::EXCLUSIVE).await?;
-    let waiter = Claim { share: LockMode::SHARED, ..ctx.fifo(&writer.name) };
+    let waiter = Claim { lock_mode: LockMode::SHARED, ..ctx.fifo(&writer.name) };
     let cursor = ctx.two.waits(&waiter).await?;
     let next = ctx.fifo(&writer.name);
     ctx.two.waits(&next).await?;
@@ -73,7 +77,7 @@ async fn c17_a_downgrade_admits_readers_and_no_writer(ctx: &Context) -> Check {
     ctx.two.granted(&waiter).await?;
     // Also test a downgrade that happens before the wait starts.
     let again = acquire(&ctx.one, ctx, "before", LockMode::EXCLUSIVE).await?;
-    let waiter = Claim { share: LockMode::SHARED, ..ctx.fifo(&again.name) };
+    let waiter = Claim { lock_mode: LockMode::SHARED, ..ctx.fifo(&again.name) };
     let cursor = ctx.two.waits(&waiter).await?;
     ctx.one.granted(&converted(&again, LockMode::SHARED)).await?;
     ctx.soon("a wait on a stale cursor", ctx.two.changed(&again.name, &cursor)).await??;
@@ -89,7 +93,7 @@ async fn c17_a_retried_downgrade_applies_once(ctx: &Context) -> Check {
         ensure!(again.token == first.token, "{again:?} after {first:?}");
     }
     let holders = ctx.two.inspect(&writer.name).await?.holders;
-    ensure!(holders.len() == 1 && holders[0].share == LockMode::UPGRADEABLE, "{holders:?}");
+    ensure!(holders.len() == 1 && holders[0].lock_mode == LockMode::UPGRADEABLE, "{holders:?}");
     Ok(())
 }
 
@@ -98,7 +102,7 @@ async fn c17_upgradeable_readers_exclude_each_other_and_no_plain_one(ctx: &Conte
     for _ in 0..3 {
         ctx.two.granted(&reader(ctx, "rw")?).await?;
     }
-    let second = Claim { share: LockMode::UPGRADEABLE, ..ctx.attempt(&upgradeable.name) };
+    let second = Claim { lock_mode: LockMode::UPGRADEABLE, ..ctx.attempt(&upgradeable.name) };
     ctx.two.waits(&second).await?;
     ctx.two.waits(&ctx.attempt(&upgradeable.name)).await?;
     ctx.one.release_held(&upgradeable).await?;
@@ -113,7 +117,8 @@ async fn c17_a_plain_reader_cannot_upgrade(ctx: &Context) -> Check {
         ensure!(error.to_string().contains("shared"), "the error must name the held mode: {error}");
     }
     let holders = ctx.two.inspect(&plain.name).await?.holders;
-    let as_before = holders.len() == 1 && holders[0].share == LockMode::SHARED && holders[0].wanted.is_none();
+    let as_before =
+        holders.len() == 1 && holders[0].lock_mode == LockMode::SHARED && holders[0].upgrade_to.is_none();
     ensure!(as_before, "a rejected claim must change nothing: {holders:?}");
     ctx.two.granted(&reader(ctx, "rw")?).await?;
     ctx.one.release_held(&plain).await
@@ -128,9 +133,9 @@ async fn c17_only_a_self_excluding_mode_can_upgrade(ctx: &Context) -> Check {
     ctx.two.waits(&three).await?;
     ctx.one.release_held(&one).await?;
     ctx.two.granted(&three).await?;
-    ctx.one.waits(&Claim { share: permits(1)?, ..ctx.attempt(&two.name) }).await?;
+    ctx.one.waits(&Claim { lock_mode: permits(1)?, ..ctx.attempt(&two.name) }).await?;
     ctx.two.granted(&converted(&three, permits(1)?)).await?;
-    ctx.one.granted(&Claim { share: permits(2)?, ..ctx.attempt(&two.name) }).await.map(drop)
+    ctx.one.granted(&Claim { lock_mode: permits(2)?, ..ctx.attempt(&two.name) }).await.map(drop)
 }
 
 async fn c17_a_conversion_keeps_the_limit(ctx: &Context) -> Check {
@@ -152,7 +157,7 @@ async fn c17_a_waiter_keeps_its_mode(ctx: &Context) -> Check {
     ctx.two.waits(&waiter).await?;
     // Otherwise it would be granted as a reader but stored as a writer.
     ctx.two.refused(&converted(&waiter, LockMode::SHARED)).await?;
-    ctx.two.refused(&Claim { share: LockMode::SHARED, ..waiter.clone() }).await?;
+    ctx.two.refused(&Claim { lock_mode: LockMode::SHARED, ..waiter.clone() }).await?;
     ctx.two.waits(&waiter).await?;
     ctx.one.release_held(&holder).await?;
     ctx.two.granted(&waiter).await?;
@@ -201,17 +206,17 @@ async fn c17_a_conversion_with_a_lost_reply_can_be_retried(ctx: &Context) -> Che
     for fault in [InjectedFault::LosesReply, InjectedFault::LosesRequest] {
         let mut claim = acquire(&client, ctx, &format!("lost:{fault:?}"), LockMode::UPGRADEABLE).await?;
         let mut last = client.granted(&claim).await?;
-        for share in [LockMode::EXCLUSIVE, LockMode::UPGRADEABLE, LockMode::EXCLUSIVE, LockMode::SHARED] {
-            let grows = share == LockMode::EXCLUSIVE;
-            claim = converted(&claim, share);
+        for lock_mode in [LockMode::EXCLUSIVE, LockMode::UPGRADEABLE, LockMode::EXCLUSIVE, LockMode::SHARED] {
+            let grows = lock_mode == LockMode::EXCLUSIVE;
+            claim = converted(&claim, lock_mode);
             for _ in 0..2 {
                 chaos.order(Op::Claim, fault);
                 unknown(client.claim(&claim).await)?;
             }
             let grant = client.granted(&claim).await?;
-            ensure!((grant.token > last.token) == grows, "{share}: {grant:?} after {last:?}");
+            ensure!((grant.token > last.token) == grows, "{lock_mode}: {grant:?} after {last:?}");
             let holders = ctx.two.inspect(&claim.name).await?.holders;
-            ensure!(holders.len() == 1 && holders[0].share == share, "{share}: {holders:?}");
+            ensure!(holders.len() == 1 && holders[0].lock_mode == lock_mode, "{lock_mode}: {holders:?}");
             last = grant;
         }
         client.release_held(&claim).await?;

@@ -38,8 +38,8 @@ async fn c13_a_cooldown_admits_no_claim(ctx: &Context) -> Check {
     if capabilities.queueing != leasehold_core::Queueing::Never {
         claims.push(ctx.fifo(&released.name));
     }
-    if capabilities.shares == leasehold_core::LockModeSupport::Any {
-        claims.push(Claim { share: LockMode::SHARED, ..ctx.attempt(&released.name) });
+    if capabilities.lock_modes == leasehold_core::LockModeSupport::Any {
+        claims.push(Claim { lock_mode: LockMode::SHARED, ..ctx.attempt(&released.name) });
     }
     for claim in &claims {
         for client in [&ctx.one, &ctx.two] {
@@ -145,7 +145,7 @@ async fn c13_a_zero_cooldown_has_no_effect(ctx: &Context) -> Check {
 
 async fn c13_a_shorter_cooldown_does_not_end_a_longer_one(ctx: &Context) -> Check {
     let name = name("shut")?;
-    let reader = || Claim { share: LockMode::SHARED, ..ctx.attempt(&name) };
+    let reader = || Claim { lock_mode: LockMode::SHARED, ..ctx.attempt(&name) };
     let long = reader();
     let short = reader();
     ctx.one.granted(&long).await?;
@@ -159,7 +159,7 @@ async fn c13_a_shorter_cooldown_does_not_end_a_longer_one(ctx: &Context) -> Chec
 }
 
 fn permits(ctx: &Context, text: &str, take: u32, of: u32) -> Check<Claim> {
-    Ok(Claim { share: LockMode::permits(take, of)?, ..ctx.claim(&name(text)?) })
+    Ok(Claim { lock_mode: LockMode::permits(take, of)?, ..ctx.claim(&name(text)?) })
 }
 
 async fn refused(ctx: &Context, claim: &Claim) -> Check {

@@ -50,7 +50,7 @@ async fn c03_names_do_not_exclude_each_other(ctx: &Context) -> Check {
 
 async fn c03_readers_together_writers_alone(ctx: &Context) -> Check {
     let name = name("rw")?;
-    let reader = || Claim { share: LockMode::SHARED, ..ctx.attempt(&name) };
+    let reader = || Claim { lock_mode: LockMode::SHARED, ..ctx.attempt(&name) };
     let first = reader();
     let second = reader();
     ctx.one.granted(&first).await?;
@@ -69,8 +69,9 @@ async fn c03_readers_together_writers_alone(ctx: &Context) -> Check {
 
 async fn c03_permits_up_to_their_number(ctx: &Context) -> Check {
     let name = name("permits")?;
-    let take =
-        |take| Ok::<_, crate::Failure>(Claim { share: LockMode::permits(take, 5)?, ..ctx.attempt(&name) });
+    let take = |take| {
+        Ok::<_, crate::Failure>(Claim { lock_mode: LockMode::permits(take, 5)?, ..ctx.attempt(&name) })
+    };
     let two = take(2)?;
     let three = take(3)?;
     ctx.one.granted(&two).await?;
@@ -87,11 +88,11 @@ async fn c03_permits_up_to_their_number(ctx: &Context) -> Check {
 
 async fn c03_permits_and_readers_exclude_a_writer(ctx: &Context) -> Check {
     let name = name("mixed")?;
-    let permit = Claim { share: LockMode::permits(1, 3)?, ..ctx.attempt(&name) };
+    let permit = Claim { lock_mode: LockMode::permits(1, 3)?, ..ctx.attempt(&name) };
     ctx.one.granted(&permit).await?;
     ctx.two.waits(&ctx.attempt(&name)).await?;
     // While a permit is held, a reader counts as one of the three, because the tightest limit applies.
-    let reader = || Claim { share: LockMode::SHARED, ..ctx.attempt(&name) };
+    let reader = || Claim { lock_mode: LockMode::SHARED, ..ctx.attempt(&name) };
     ctx.two.granted(&reader()).await?;
     ctx.two.granted(&reader()).await?;
     ctx.one.waits(&reader()).await?;
@@ -102,7 +103,7 @@ async fn c03_permits_and_readers_exclude_a_writer(ctx: &Context) -> Check {
 
 async fn c03_no_reader_passes_a_waiting_writer(ctx: &Context) -> Check {
     let name = name("rw")?;
-    let reader = || Claim { share: LockMode::SHARED, ..ctx.fifo(&name) };
+    let reader = || Claim { lock_mode: LockMode::SHARED, ..ctx.fifo(&name) };
     let first = reader();
     let writer = ctx.fifo(&name);
     let second = reader();
@@ -123,7 +124,7 @@ async fn c03_no_reader_passes_a_waiting_writer(ctx: &Context) -> Check {
 async fn c03_a_waiter_for_many_permits_is_not_overtaken(ctx: &Context) -> Check {
     let name = name("permits")?;
     let take =
-        |take| Ok::<_, crate::Failure>(Claim { share: LockMode::permits(take, 3)?, ..ctx.fifo(&name) });
+        |take| Ok::<_, crate::Failure>(Claim { lock_mode: LockMode::permits(take, 3)?, ..ctx.fifo(&name) });
     let small = take(1)?;
     let all = take(3)?;
     let late = take(1)?;
@@ -196,7 +197,7 @@ async fn c03_no_new_claim_overtakes_a_long_waiter(ctx: &Context) -> Check {
 
 async fn c03_a_reader_behind_a_writer_goes_when_the_writer_withdraws(ctx: &Context) -> Check {
     let name = name("rw")?;
-    let reader = || Claim { share: LockMode::SHARED, ..ctx.fifo(&name) };
+    let reader = || Claim { lock_mode: LockMode::SHARED, ..ctx.fifo(&name) };
     let first = reader();
     let writer = ctx.fifo(&name);
     let second = reader();

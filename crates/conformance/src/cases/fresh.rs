@@ -87,7 +87,7 @@ async fn c20_each_claim_of_a_batch_gets_its_own_result(ctx: &Context) -> Check {
     let late = name("late")?;
     ctx.two.granted(&ctx.claim(&held)).await?;
     ctx.two.granted_fresh(&ctx.claim(&held_fresh)).await?;
-    let cools = ctx.features.capabilities.closing;
+    let cools = ctx.features.capabilities.cooldown;
     if cools {
         let closer = ctx.claim(&cooling);
         ctx.two.granted_fresh(&closer).await?;
@@ -132,7 +132,7 @@ async fn c20_a_batch_respects_lock_modes(ctx: &Context) -> Check {
     let read = name("read")?;
     let joined = name("joined")?;
     let permits = name("permits")?;
-    let claim = |name, share| Claim { share, ..ctx.attempt(name) };
+    let claim = |name, lock_mode| Claim { lock_mode, ..ctx.attempt(name) };
     let reader = LockMode::SHARED;
     let permit = LockMode::permits(1, 2)?;
     ctx.two.granted(&claim(&joined, reader)).await?;
@@ -160,7 +160,7 @@ async fn c20_a_batch_respects_lock_modes(ctx: &Context) -> Check {
 async fn c20_tokens_rise_across_fresh_and_ordinary_claims(ctx: &Context) -> Check {
     let other = name("other")?;
     let name = name("tokens")?;
-    let counts = ctx.features.capabilities.minting == TokenSource::Counter;
+    let counts = ctx.features.capabilities.token_source == TokenSource::Counter;
     let mut last: Option<Token> = None;
     for round in 0..7 {
         // A store grants a token range only while its counter is not ahead of its clock.
@@ -262,8 +262,8 @@ async fn c20_leases_of_one_batch_expire_separately(ctx: &Context) -> Check {
 
 async fn c20_an_expired_fresh_lease_starts_its_lock_delay(ctx: &Context) -> Check {
     let ttl = ctx.short();
-    let aftermath = LockDelay { delay: ctx.long(), ..LockDelay::NONE };
-    let claim = |text| Ok::<_, Failure>(Claim { ttl, aftermath, ..ctx.claim(&name(text)?) });
+    let lock_delay = LockDelay { delay: ctx.long(), ..LockDelay::NONE };
+    let claim = |text| Ok::<_, Failure>(Claim { ttl, lock_delay, ..ctx.claim(&name(text)?) });
     let expires = claim("expires")?;
     let released = claim("released")?;
     ctx.one.all_fresh(&[expires.clone(), released.clone()]).await?;
@@ -295,14 +295,14 @@ async fn c20_a_persisted_lease_is_an_ordinary_one(ctx: &Context) -> Check {
     ctx.one.spent(repeated).await?;
 
     let capabilities = &ctx.features.capabilities;
-    if capabilities.reshaping && capabilities.shares == LockModeSupport::Any {
+    if capabilities.conversion && capabilities.lock_modes == LockModeSupport::Any {
         let reader = converted(writer, LockMode::SHARED);
         let less = ctx.one.granted(&reader).await?;
         ensure!(less.token == grants[1].token, "a downgrade must keep the token: {less:?}");
         ctx.one.renewed(&reader, less.token).await?;
-        ctx.two.granted(&Claim { share: LockMode::SHARED, ..ctx.attempt(&writer.name) }).await?;
+        ctx.two.granted(&Claim { lock_mode: LockMode::SHARED, ..ctx.attempt(&writer.name) }).await?;
     }
-    if capabilities.succession {
+    if capabilities.transfer {
         let new = Claim { succeeds: Some(old.id), ..ctx.attempt(&old.name) };
         let grant = ctx.two.granted(&new).await?;
         ensure!(grant.token > grants[2].token, "a successor must get a new token: {grant:?}");

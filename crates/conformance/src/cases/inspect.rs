@@ -61,7 +61,7 @@ async fn c15_holders_and_waiters_are_shown_as_they_are(ctx: &Context) -> Check {
     };
     for (entry, claim) in [(shown, &holder), (waits, &waiter)] {
         ensure!(entry.id == claim.id && entry.owner == *claim.owner, "{entry:?} of {claim:?}");
-        ensure!(entry.share == claim.share && entry.ttl == claim.ttl, "{entry:?} of {claim:?}");
+        ensure!(entry.lock_mode == claim.lock_mode && entry.ttl == claim.ttl, "{entry:?} of {claim:?}");
         ensure!(entry.note == claim.note, "{entry:?} of {claim:?}");
         ensure!(entry.renewals == 0, "expected no renewals: {entry:?}");
     }

@@ -79,8 +79,8 @@ async fn ledger_markers_differ_by_kind_name_and_key(ctx: &Context) -> Check {
     for other in &others {
         ensure!(two.mark(other).await? == MarkerOutcome::Made, "{other:?} must be distinct from {first:?}");
     }
-    ensure!(two.marks(MarkerKind::Pause, &first.name).await?.len() == 1, "expected one pause marker");
-    ensure!(two.marks(MarkerKind::Once, &first.name).await?.len() == 3, "expected three once markers");
+    ensure!(two.markers(MarkerKind::Pause, &first.name).await?.len() == 1, "expected one pause marker");
+    ensure!(two.markers(MarkerKind::Once, &first.name).await?.len() == 3, "expected three once markers");
     Ok(())
 }
 
@@ -98,7 +98,7 @@ async fn ledger_a_marker_can_be_removed(ctx: &Context) -> Check {
     one.mark(&mark).await?;
     ensure!(two.unmark(mark.kind, &mark.name, &mark.key).await?, "the marker must have existed");
     ensure!(!one.unmark(mark.kind, &mark.name, &mark.key).await?, "the marker must be gone");
-    ensure!(one.marks(mark.kind, &mark.name).await?.is_empty(), "the marker must be gone");
+    ensure!(one.markers(mark.kind, &mark.name).await?.is_empty(), "the marker must be gone");
     ensure!(two.mark(&mark).await? == MarkerOutcome::Made, "a removed marker can be created again");
     Ok(())
 }
@@ -136,7 +136,7 @@ async fn ledger_markers_are_read_newest_first(ctx: &Context) -> Check {
         one.mark(&mark(ctx, &name, key)).await?;
         ctx.advance(Duration::from_millis(20)).await;
     }
-    let marks = two.marks(MarkerKind::Once, &name).await?;
+    let marks = two.markers(MarkerKind::Once, &name).await?;
     let keys: Vec<_> = marks.iter().map(|mark| mark.key.as_str()).collect();
     ensure!(keys == ["c", "a", "b"], "newest first: {marks:?}");
     ensure!(marks[0].age < marks[2].age, "markers must report their ages: {marks:?}");
@@ -146,7 +146,7 @@ async fn ledger_markers_are_read_newest_first(ctx: &Context) -> Check {
 async fn ledger_a_marker_is_read_by_its_key(ctx: &Context) -> Check {
     let (one, two) = ledger(ctx)?;
     let name = name("report")?;
-    let read = |key| two.marks_with_key(MarkerKind::Once, &name, key);
+    let read = |key| two.markers_with_key(MarkerKind::Once, &name, key);
     ensure!(read("k").await?.is_empty(), "a lock without markers must have none for a key");
     let keys = ["k", "K", "k ", "k/1", "k%", "", "ключ"];
     for key in keys {
@@ -154,7 +154,7 @@ async fn ledger_a_marker_is_read_by_its_key(ctx: &Context) -> Check {
     }
     one.mark(&Marker { kind: MarkerKind::Overdue, ..mark(ctx, &name, "other kind") }).await?;
     ctx.advance(Duration::from_millis(20)).await;
-    let listed = two.marks(MarkerKind::Once, &name).await?;
+    let listed = two.markers(MarkerKind::Once, &name).await?;
     for key in keys {
         let found = read(key).await?;
         let ([found], Some(listed)) = (&found[..], listed.iter().find(|marker| marker.key == key)) else {
@@ -180,7 +180,7 @@ async fn ledger_an_expired_marker_is_not_read_by_its_key(ctx: &Context) -> Check
     let short = Marker { lasting: Duration::from_secs(1), ..mark(ctx, &name, "k") };
     one.mark(&mark(ctx, &name, "stays")).await?;
     one.mark(&short).await?;
-    let gone = || async { Ok(two.marks_with_key(short.kind, &name, "k").await?.is_empty().then_some(())) };
+    let gone = || async { Ok(two.markers_with_key(short.kind, &name, "k").await?.is_empty().then_some(())) };
     ctx.eventually("the expiry of a marker", short.lasting, gone).await
 }
 

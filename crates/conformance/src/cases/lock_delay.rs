@@ -37,8 +37,8 @@ fn delayed(delay: Duration) -> LockDelay {
 }
 
 /// Acquires a lease that is never renewed or released. Returns its claim and the time of the request.
-async fn abandoned_lease(ctx: &Context, text: &str, aftermath: LockDelay) -> Check<(Claim, BootTime)> {
-    let claim = Claim { ttl: ctx.short(), aftermath, ..ctx.claim(&name(text)?) };
+async fn abandoned_lease(ctx: &Context, text: &str, lock_delay: LockDelay) -> Check<(Claim, BootTime)> {
+    let claim = Claim { ttl: ctx.short(), lock_delay, ..ctx.claim(&name(text)?) };
     let asked = ctx.clock().now();
     ctx.one.granted(&claim).await?;
     Ok((claim, asked))
@@ -103,8 +103,8 @@ async fn c19_an_expired_lease_starts_the_lock_delay(ctx: &Context) -> Check {
 }
 
 async fn c19_a_released_lease_starts_no_lock_delay(ctx: &Context) -> Check {
-    let aftermath = LockDelay { delay: ctx.long(), at_least: ctx.long() };
-    let (claim, _) = abandoned_lease(ctx, "clean", aftermath).await?;
+    let lock_delay = LockDelay { delay: ctx.long(), at_least: ctx.long() };
+    let (claim, _) = abandoned_lease(ctx, "clean", lock_delay).await?;
     ctx.one.release_held(&claim).await?;
     ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
@@ -118,8 +118,8 @@ async fn c19_a_broken_lease_starts_no_lock_delay(ctx: &Context) -> Check {
 
 async fn c19_the_minimum_hold_counts_from_the_grant(ctx: &Context) -> Check {
     let at_least = ctx.short() + ctx.cooldown();
-    let aftermath = LockDelay { delay: Duration::ZERO, at_least };
-    let (claim, asked) = abandoned_lease(ctx, "least", aftermath).await?;
+    let lock_delay = LockDelay { delay: Duration::ZERO, at_least };
+    let (claim, asked) = abandoned_lease(ctx, "least", lock_delay).await?;
     let round_trip = ctx.since(asked);
     await_cooldown(ctx, &claim).await?;
     let cooldown = expect_cooldown(ctx, &claim).await?;
@@ -143,8 +143,8 @@ async fn c19_the_minimum_hold_counts_from_the_grant(ctx: &Context) -> Check {
         "in cooldown for {at_least:?} from the grant, the cooldown ended after {after:?}"
     );
     // A lease that outlasted `at_least` leaves no cooldown.
-    let aftermath = LockDelay { delay: Duration::ZERO, at_least: claim.ttl / 2 };
-    let (claim, _) = abandoned_lease(ctx, "long enough", aftermath).await?;
+    let lock_delay = LockDelay { delay: Duration::ZERO, at_least: claim.ttl / 2 };
+    let (claim, _) = abandoned_lease(ctx, "long enough", lock_delay).await?;
     await_expiry(ctx, &claim).await?;
     ctx.two.granted(&ctx.attempt(&claim.name)).await.map(drop)
 }
@@ -164,11 +164,11 @@ async fn c19_the_delay_counts_from_the_end(ctx: &Context) -> Check {
 
 async fn c19_the_longer_of_both_counts(ctx: &Context) -> Check {
     let long = ctx.short() + 2 * ctx.cooldown();
-    for (text, aftermath) in [
+    for (text, lock_delay) in [
         ("delay", LockDelay { delay: 2 * ctx.cooldown(), at_least: ctx.short() + ctx.cooldown() }),
         ("least", LockDelay { delay: ctx.cooldown(), at_least: long }),
     ] {
-        let (claim, asked) = abandoned_lease(ctx, text, aftermath).await?;
+        let (claim, asked) = abandoned_lease(ctx, text, lock_delay).await?;
         await_expiry(ctx, &claim).await?;
         let after = await_cooldown_end(ctx, &claim, asked, 2 * ctx.cooldown()).await?;
         ensure!(
@@ -282,7 +282,7 @@ async fn c19_a_watcher_is_woken_when_the_delay_ends(ctx: &Context) -> Check {
 /// The store cannot know whether the waiter ever saw its grant.
 async fn c19_an_expired_short_grant_starts_the_lock_delay(ctx: &Context) -> Check {
     let name = name("waiter")?;
-    let waiter = Claim { aftermath: delayed(ctx.cooldown()), ..ctx.fifo(&name) };
+    let waiter = Claim { lock_delay: delayed(ctx.cooldown()), ..ctx.fifo(&name) };
     let asked = ctx.clock().now();
     let Some(_) = short_grant(ctx, &waiter).await? else { return Ok(()) };
     let gone = || async { Ok(ctx.two.inspect(&name).await?.holders.is_empty().then_some(())) };
@@ -297,7 +297,7 @@ async fn c19_an_expired_waiter_starts_no_lock_delay(ctx: &Context) -> Check {
     let name = name("place")?;
     let holder = ctx.claim(&name);
     ctx.one.granted(&holder).await?;
-    let waiter = Claim { aftermath: delayed(ctx.long()), ..ctx.fifo(&name) };
+    let waiter = Claim { lock_delay: delayed(ctx.long()), ..ctx.fifo(&name) };
     ctx.two.without_allowance().waits(&waiter).await?;
     let gone = || async { Ok(ctx.two.inspect(&name).await?.waiters.is_empty().then_some(())) };
     ctx.eventually("the expiry of a queue entry", WAITER_TTL, gone).await?;
@@ -307,9 +307,9 @@ async fn c19_an_expired_waiter_starts_no_lock_delay(ctx: &Context) -> Check {
 
 async fn c19_live_readers_keep_their_leases(ctx: &Context) -> Check {
     let name = name("readers")?;
-    let lives = Claim { share: LockMode::SHARED, ttl: 2 * ctx.short(), ..ctx.claim(&name) };
+    let lives = Claim { lock_mode: LockMode::SHARED, ttl: 2 * ctx.short(), ..ctx.claim(&name) };
     let abandoned_lease =
-        Claim { ttl: ctx.short(), aftermath: delayed(ctx.long()), id: ctx.claim(&name).id, ..lives.clone() };
+        Claim { ttl: ctx.short(), lock_delay: delayed(ctx.long()), id: ctx.claim(&name).id, ..lives.clone() };
     let token = ctx.one.granted(&lives).await?.token;
     ctx.one.granted(&abandoned_lease).await?;
     let gone = || async {
@@ -318,16 +318,16 @@ async fn c19_live_readers_keep_their_leases(ctx: &Context) -> Check {
     };
     ctx.eventually("the expiry of an unrenewed lease", abandoned_lease.ttl, gone).await?;
     ctx.one.renewed(&lives, token).await?;
-    ctx.two.in_cooldown(&Claim { share: LockMode::SHARED, ..ctx.attempt(&name) }).await?;
+    ctx.two.in_cooldown(&Claim { lock_mode: LockMode::SHARED, ..ctx.attempt(&name) }).await?;
     ctx.one.release_held(&lives).await
 }
 
 async fn c19_a_shorter_delay_does_not_end_a_cooldown(ctx: &Context) -> Check {
     let name = name("longer")?;
-    let share = LockMode::SHARED;
+    let lock_mode = LockMode::SHARED;
     let abandoned_lease =
-        Claim { share, ttl: ctx.short(), aftermath: delayed(ctx.cooldown() / 4), ..ctx.claim(&name) };
-    let closes = Claim { share, ..ctx.claim(&name) };
+        Claim { lock_mode, ttl: ctx.short(), lock_delay: delayed(ctx.cooldown() / 4), ..ctx.claim(&name) };
+    let closes = Claim { lock_mode, ..ctx.claim(&name) };
     ctx.one.granted(&abandoned_lease).await?;
     ctx.one.granted(&closes).await?;
     ctx.one.release_with_cooldown(&closes, 5 * ctx.short(), "long").await?;
@@ -345,8 +345,8 @@ async fn c19_a_transferred_lease_starts_no_lock_delay(ctx: &Context) -> Check {
     ctx.one.granted(&ctx.attempt(&old.name)).await?;
     // The successor's own lock delay applies.
     let (old, asked) = abandoned_lease(ctx, "own", LockDelay::NONE).await?;
-    let aftermath = delayed(ctx.cooldown());
-    let successor = Claim { succeeds: Some(old.id), aftermath, ttl: old.ttl, ..ctx.attempt(&old.name) };
+    let lock_delay = delayed(ctx.cooldown());
+    let successor = Claim { succeeds: Some(old.id), lock_delay, ttl: old.ttl, ..ctx.attempt(&old.name) };
     ctx.two.granted(&successor).await?;
     await_expiry(ctx, &successor).await?;
     expect_cooldown(ctx, &successor).await?;
@@ -368,12 +368,12 @@ async fn c19_a_lock_delay_blocks_a_batch(ctx: &Context) -> Check {
 async fn c19_an_upgrade_waits_for_the_lock_delay(ctx: &Context) -> Check {
     let name = name("more")?;
     let abandoned_lease = Claim {
-        share: LockMode::SHARED,
+        lock_mode: LockMode::SHARED,
         ttl: ctx.short(),
-        aftermath: delayed(ctx.cooldown()),
+        lock_delay: delayed(ctx.cooldown()),
         ..ctx.claim(&name)
     };
-    let mine = Claim { share: LockMode::UPGRADEABLE, ttl: 5 * ctx.short(), ..ctx.claim(&name) };
+    let mine = Claim { lock_mode: LockMode::UPGRADEABLE, ttl: 5 * ctx.short(), ..ctx.claim(&name) };
     let asked = ctx.clock().now();
     ctx.one.granted(&abandoned_lease).await?;
     ctx.two.granted(&mine).await?;

@@ -56,9 +56,9 @@ async fn random_operations_agree_with_the_model(ctx: &Context) -> Check {
         "persisted",
         "settled",
     ];
-    wanted.extend(capabilities.together.then_some(["all", "none"]).into_iter().flatten());
-    wanted.extend(capabilities.reshaping.then_some("reshaped"));
-    wanted.extend(capabilities.succession.then_some("succeeded"));
+    wanted.extend(capabilities.atomic_batch.then_some(["all", "none"]).into_iter().flatten());
+    wanted.extend(capabilities.conversion.then_some("reshaped"));
+    wanted.extend(capabilities.transfer.then_some("succeeded"));
     wanted.extend(ctx.features.direct_handoff.then_some("passed on"));
     for what in wanted {
         ensure!(
@@ -175,7 +175,9 @@ impl<'a> Pair<'a> {
             }
             Step::Transfer { slot, params, same_mode } => self.transfer(*slot, params, *same_mode, at).await,
             Step::Repeat(slot) => self.claim(*slot).await,
-            Step::Convert { slot, share, turn, newer } => self.convert(*slot, *share, *turn, *newer).await,
+            Step::Convert { slot, lock_mode, queue_policy, newer } => {
+                self.convert(*slot, *lock_mode, *queue_policy, *newer).await
+            }
             Step::Batch { slot, params } => {
                 let slots: Vec<usize> = (0..params.len()).map(|number| (slot + number) % SLOTS).collect();
                 for (number, (slot, params)) in slots.iter().zip(params).enumerate() {
@@ -203,16 +205,16 @@ impl<'a> Pair<'a> {
     }
 
     fn new_claim(&self, params: &ClaimParams, number: usize) -> Check<Claim> {
-        let ClaimParams { name: text, turn, share, ttl, tokens, late, aftermath } = params;
+        let ClaimParams { name: text, queue_policy, lock_mode, ttl, tokens, late, lock_delay } = params;
         let wall = self.ctx.clock().wall_micros();
         let limit = if *late { wall.saturating_sub(1000) } else { wall + 3_600_000_000 };
         Ok(Claim {
             id: ClaimId::from_bytes((1 + number as u128).to_be_bytes()),
-            turn: *turn,
-            share: *share,
+            queue_policy: *queue_policy,
+            lock_mode: *lock_mode,
             ttl: *ttl,
             tokens: *tokens,
-            aftermath: *aftermath,
+            lock_delay: *lock_delay,
             not_after: Some(ServerTime::from_micros(limit)),
             ..self.ctx.claim(&name(text)?)
         })
@@ -225,10 +227,10 @@ impl<'a> Pair<'a> {
 
     async fn transfer(&mut self, slot: usize, params: &ClaimParams, same_mode: bool, at: usize) -> Check {
         let Some(Submitted { claim: old, .. }) = self.slots.get(&slot) else { return Ok(()) };
-        let share = if same_mode { old.share } else { params.share };
+        let lock_mode = if same_mode { old.lock_mode } else { params.lock_mode };
         let claim = Claim {
             name: old.name.clone(),
-            share,
+            lock_mode,
             succeeds: Some(old.id),
             ..self.new_claim(params, 8 * at)?
         };
@@ -237,11 +239,17 @@ impl<'a> Pair<'a> {
         self.claim(slot).await
     }
 
-    async fn convert(&mut self, slot: usize, share: LockMode, turn: QueuePolicy, newer: bool) -> Check {
+    async fn convert(
+        &mut self,
+        slot: usize,
+        lock_mode: LockMode,
+        queue_policy: QueuePolicy,
+        newer: bool,
+    ) -> Check {
         let Some(submitted) = self.slots.get_mut(&slot) else { return Ok(()) };
         let was = submitted.claim.clone();
-        let reshape = if newer { was.reshape + 1 } else { was.reshape.saturating_sub(1) };
-        submitted.claim = Claim { share, reshape, turn, ..was.clone() };
+        let mode_sequence = if newer { was.mode_sequence + 1 } else { was.mode_sequence.saturating_sub(1) };
+        submitted.claim = Claim { lock_mode, mode_sequence, queue_policy, ..was.clone() };
         self.claim(slot).await?;
         self.count("reshaped");
         match self.slots.get_mut(&slot) {
@@ -266,8 +274,8 @@ impl<'a> Pair<'a> {
                 self.count("all");
             }
             (
-                Ok(BatchResult::None { index, standing: one }),
-                Ok(BatchResult::None { index: other, standing: model }),
+                Ok(BatchResult::None { index, status: one }),
+                Ok(BatchResult::None { index: other, status: model }),
             ) => {
                 ensure!(index == other, "claim {index} is blocked, but the model has {other}");
                 self.compare_status(slots[index], one, model)?;
@@ -324,7 +332,7 @@ impl<'a> Pair<'a> {
             (one, model) => return Err(Failure::new(format!("{one:?}, but the model has {model:?}"))),
         };
         if matches!(one.state, State::Waiting { .. } | State::Closed(_)) {
-            let listens = claim.turn != QueuePolicy::Now;
+            let listens = claim.queue_policy != QueuePolicy::Now;
             if waited && let Some((_, listened)) = self.queued.get_mut(&claim.id) {
                 *listened = listens;
             } else {
@@ -339,11 +347,11 @@ impl<'a> Pair<'a> {
         let Snapshot { holders, waiters, closed, .. } = self.model.inspect(name).await?;
         let first = waiters.first().filter(|_| holders.is_empty() && closed.is_none());
         if let Some((claim, true)) = first.and_then(|first| self.queued.get(&first.id))
-            && claim.share == LockMode::EXCLUSIVE
-            && claim.aftermath == LockDelay::NONE
+            && claim.lock_mode == LockMode::EXCLUSIVE
+            && claim.lock_delay == LockDelay::NONE
             && claim.succeeds.is_none()
             // For any other waiter, the store may choose.
-            && (claim.turn == QueuePolicy::Fifo || !self.ctx.one.inspect(name).await?.holders.is_empty())
+            && (claim.queue_policy == QueuePolicy::Fifo || !self.ctx.one.inspect(name).await?.holders.is_empty())
         {
             let status = self.model.claim(claim, ClaimKind::Ordinary).await?;
             ensure!(matches!(status.state, State::Granted(_)), "{status:?} in the model");

@@ -52,7 +52,7 @@ async fn ledger_a_sweep_removes_only_expired_markers(ctx: &Context) -> Check {
     ctx.advance(GAP).await;
     let counts = [sweep(sweeper, true).await?, sweep(sweeper, false).await?, sweep(sweeper, true).await?];
     ensure!(counts == [3, 3, 0], "a dry run, a sweep and a dry run must count 3, 3 and 0: {counts:?}");
-    let left = ledger.marks(live.kind, &live.name).await?;
+    let left = ledger.markers(live.kind, &live.name).await?;
     ensure!(left.len() == 1 && left[0].key == live.key, "the live marker must stay: {left:?}");
     Ok(())
 }

@@ -73,7 +73,7 @@ async fn c04_tokens_rise_among_concurrent_holders(ctx: &Context) -> Check {
     let mut last = None;
     for round in 0..5 {
         let client = if round % 2 == 0 { &ctx.one } else { &ctx.two };
-        let reader = Claim { share: LockMode::SHARED, ..ctx.attempt(&name) };
+        let reader = Claim { lock_mode: LockMode::SHARED, ..ctx.attempt(&name) };
         let token = client.granted(&reader).await?.token;
         last = Some(last.map_or(Ok(token), |last| rises(last, token))?);
     }

@@ -29,7 +29,7 @@ super::cases! {
 /// Returns another owner's claim that succeeds `old`.
 fn successor(ctx: &Context, old: &Claim) -> Claim {
     let owner = Owner { host: "elsewhere".to_owned(), ..Owner::clone(&ctx.claim(&old.name).owner) }.into();
-    Claim { succeeds: Some(old.id), share: old.share, owner, ..ctx.attempt(&old.name) }
+    Claim { succeeds: Some(old.id), lock_mode: old.lock_mode, owner, ..ctx.attempt(&old.name) }
 }
 
 async fn c18_the_successor_gets_a_new_token_and_the_full_ttl(ctx: &Context) -> Check {
@@ -112,8 +112,8 @@ async fn c18_only_a_held_lease_can_be_transferred(ctx: &Context) -> Check {
     ctx.two.is_free(&old.name).await?;
     let other = ctx.claim(&old.name);
     ctx.one.granted(&other).await?;
-    for turn in [QueuePolicy::Now, QueuePolicy::Any] {
-        ctx.two.spent(&Claim { turn, ..successor(ctx, &old) }).await?;
+    for queue_policy in [QueuePolicy::Now, QueuePolicy::Any] {
+        ctx.two.spent(&Claim { queue_policy, ..successor(ctx, &old) }).await?;
     }
     let seen = ctx.two.inspect(&old.name).await?;
     ensure!(
@@ -191,12 +191,12 @@ async fn c18_a_transfer_keeps_the_lock_mode(ctx: &Context) -> Check {
     ctx.one.granted(&other).await?;
     // A successor cannot change the mode, because its retry after a lost response would look like a
     // conversion.
-    ctx.two.refused(&Claim { share: LockMode::EXCLUSIVE, ..successor(ctx, &old) }).await?;
+    ctx.two.refused(&Claim { lock_mode: LockMode::EXCLUSIVE, ..successor(ctx, &old) }).await?;
     let new = successor(ctx, &old);
     ctx.two.granted(&new).await?;
     ctx.one.waits(&ctx.attempt(&old.name)).await?;
     let holders = ctx.one.inspect(&old.name).await?.holders;
-    ensure!(holders.len() == 2 && holders.iter().all(|e| e.share == LockMode::SHARED), "{holders:?}");
+    ensure!(holders.len() == 2 && holders.iter().all(|e| e.lock_mode == LockMode::SHARED), "{holders:?}");
     ctx.two.release_held(&new).await?;
     ctx.one.release_held(&other).await
 }

@@ -59,7 +59,7 @@ async fn c02_a_try_may_be_tried_again(ctx: &Context) -> Check {
     ctx.one.release_held(&holder).await?;
     // Reuse the id. It was never granted, so it is not spent.
     let grant = RetryingClaim::new(ctx, &ctx.two, attempt).expect_grant().await?;
-    let other = Claim { turn: leasehold_core::QueuePolicy::Now, ..ctx.claim(&name) };
+    let other = Claim { queue_policy: leasehold_core::QueuePolicy::Now, ..ctx.claim(&name) };
     let state = ctx.one.claim(&other).await?.state;
     ensure!(matches!(state, State::Waiting { .. }), "two tries hold one name: {grant:?} and {state:?}");
     Ok(())

@@ -42,7 +42,7 @@ async fn blocked_upgrade(ctx: &Context, text: &str) -> Check<BlockedUpgrade> {
 }
 
 async fn c17_an_upgrade_gets_a_new_token_and_keeps_its_expiry(ctx: &Context) -> Check {
-    let upgradeable = Claim { share: LockMode::UPGRADEABLE, tokens: 3, ..ctx.claim(&name("rw")?) };
+    let upgradeable = Claim { lock_mode: LockMode::UPGRADEABLE, tokens: 3, ..ctx.claim(&name("rw")?) };
     let before = ctx.one.granted(&upgradeable).await?;
     ctx.advance(std::time::Duration::from_millis(20)).await;
     let writer = converted(&upgradeable, LockMode::EXCLUSIVE);
@@ -69,7 +69,7 @@ async fn c17_a_renewal_with_the_old_token_succeeds(ctx: &Context) -> Check {
     ctx.one.renewed(&upgradeable, old).await?;
     let holders = ctx.two.inspect(&writer.name).await?.holders;
     let shown =
-        holders.len() == 1 && holders[0].token == Some(token) && holders[0].share == LockMode::EXCLUSIVE;
+        holders.len() == 1 && holders[0].token == Some(token) && holders[0].lock_mode == LockMode::EXCLUSIVE;
     ensure!(shown, "a stale renewal must not undo the upgrade: {holders:?}");
     ensure!(ctx.one.granted(&writer).await?.token == token, "the upgrade must keep its token");
     Ok(())
@@ -141,7 +141,7 @@ async fn c17_the_wait_for_an_upgrade_ends_with_a_downgrade(ctx: &Context) -> Che
 async fn c17_the_wait_for_an_upgrade_ends_with_an_expiry(ctx: &Context) -> Check {
     let ttl = ctx.shorter_than_an_entry();
     let name = name("expiry")?;
-    ctx.one.granted(&Claim { share: LockMode::SHARED, ttl, ..ctx.claim(&name) }).await?;
+    ctx.one.granted(&Claim { lock_mode: LockMode::SHARED, ttl, ..ctx.claim(&name) }).await?;
     let upgradeable = acquire(&ctx.two, ctx, "expiry", LockMode::UPGRADEABLE).await?;
     let writer = converted(&upgradeable, LockMode::EXCLUSIVE);
     let cursor = ctx.two.waits(&writer).await?;
@@ -168,7 +168,7 @@ async fn c17_a_new_claim_yields_to_a_pending_upgrade(ctx: &Context) -> Check {
 async fn c17_a_pending_upgrade_precedes_the_queue(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "rw").await?;
     let first = ctx.fifo(&plain.name);
-    let second = Claim { share: LockMode::SHARED, ..ctx.fifo(&plain.name) };
+    let second = Claim { lock_mode: LockMode::SHARED, ..ctx.fifo(&plain.name) };
     ctx.one.waits(&first).await?;
     ctx.one.waits(&second).await?;
     ctx.two.waits(&writer).await?;
@@ -184,7 +184,7 @@ async fn c17_a_pending_upgrade_precedes_the_queue(ctx: &Context) -> Check {
 async fn c17_a_withdrawn_upgrade_admits_the_waiters(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "rw").await?;
     ctx.one.waits(&writer).await?;
-    let waiter = Claim { share: LockMode::SHARED, ..ctx.fifo(&plain.name) };
+    let waiter = Claim { lock_mode: LockMode::SHARED, ..ctx.fifo(&plain.name) };
     let cursor = ctx.two.waits(&waiter).await?;
     let token =
         ctx.one.inspect(&plain.name).await?.holders.iter().find(|e| e.id == writer.id).and_then(|e| e.token);
@@ -204,7 +204,7 @@ async fn c17_a_withdrawn_upgrade_admits_the_waiters(ctx: &Context) -> Check {
 async fn c17_a_pending_upgrade_ends_with_its_lease(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "rw").await?;
     ctx.one.waits(&writer).await?;
-    let waiter = Claim { share: LockMode::SHARED, ..ctx.fifo(&plain.name) };
+    let waiter = Claim { lock_mode: LockMode::SHARED, ..ctx.fifo(&plain.name) };
     let cursor = ctx.two.waits(&waiter).await?;
     wakes(ctx, &waiter, &cursor, async { ctx.one.release_held(&writer).await }).await?;
     ctx.two.granted(&waiter).await?;
@@ -222,19 +222,19 @@ async fn c17_a_pending_upgrade_is_shown(ctx: &Context) -> Check {
             snapshot.waiters.is_empty(),
             "a pending upgrade must not be listed as a waiter: {snapshot:?}"
         );
-        Ok(snapshot.holders.iter().map(|entry| (entry.share, entry.wanted)).collect())
+        Ok(snapshot.holders.iter().map(|entry| (entry.lock_mode, entry.upgrade_to)).collect())
     };
     let wants = [(LockMode::SHARED, None), (LockMode::UPGRADEABLE, Some(LockMode::EXCLUSIVE))];
     ensure!(shown().await? == wants, "the snapshot must show the pending upgrade: {:?}", shown().await?);
     ctx.two.granted(&converted(&writer, LockMode::UPGRADEABLE)).await?;
-    let rests = [(LockMode::SHARED, None), (upgradeable.share, None)];
+    let rests = [(LockMode::SHARED, None), (upgradeable.lock_mode, None)];
     ensure!(shown().await? == rests, "the snapshot must not show a cancelled upgrade: {:?}", shown().await?);
     Ok(())
 }
 
 async fn c17_a_tried_upgrade_does_not_stay_pending(ctx: &Context) -> Check {
     let BlockedUpgrade { plain, writer, .. } = blocked_upgrade(ctx, "rw").await?;
-    let attempt = Claim { turn: QueuePolicy::Now, ..writer.clone() };
+    let attempt = Claim { queue_policy: QueuePolicy::Now, ..writer.clone() };
     let cursor = ctx.two.waits(&attempt).await?;
     let other = reader(ctx, "rw")?;
     ctx.one.granted(&other).await?;
@@ -244,7 +244,7 @@ async fn c17_a_tried_upgrade_does_not_stay_pending(ctx: &Context) -> Check {
     // The latest request wins, so a try cancels a pending upgrade.
     let upgrade = converted(&writer, LockMode::EXCLUSIVE);
     ctx.two.waits(&upgrade).await?;
-    let last = Claim { turn: QueuePolicy::Now, ..converted(&upgrade, LockMode::EXCLUSIVE) };
+    let last = Claim { queue_policy: QueuePolicy::Now, ..converted(&upgrade, LockMode::EXCLUSIVE) };
     ctx.two.waits(&last).await?;
     ctx.one.granted(&reader(ctx, "rw")?).await?;
     Ok(())

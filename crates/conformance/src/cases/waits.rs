@@ -74,7 +74,7 @@ pub(super) async fn wakes(
 
 async fn c05_a_withdrawal_ahead_ends_the_wait(ctx: &Context) -> Check {
     let name = name("wake")?;
-    let reader = || Claim { share: LockMode::SHARED, ..ctx.fifo(&name) };
+    let reader = || Claim { lock_mode: LockMode::SHARED, ..ctx.fifo(&name) };
     let first = reader();
     let writer = ctx.fifo(&name);
     let second = reader();
@@ -90,7 +90,8 @@ async fn c05_a_withdrawal_ahead_ends_the_wait(ctx: &Context) -> Check {
 async fn c05_each_release_of_a_shared_lock_may_end_the_wait(ctx: &Context) -> Check {
     for leaves in 0..3 {
         let name = name(&format!("crowd:{leaves}"))?;
-        let take = |take| Ok::<_, Failure>(Claim { share: LockMode::permits(take, 3)?, ..ctx.fifo(&name) });
+        let take =
+            |take| Ok::<_, Failure>(Claim { lock_mode: LockMode::permits(take, 3)?, ..ctx.fifo(&name) });
         let holders = [take(1)?, take(1)?, take(1)?];
         for claim in &holders {
             ctx.one.granted(claim).await?;
@@ -301,7 +302,7 @@ async fn c06_a_try_is_woken_when_the_lease_expires(ctx: &Context) -> Check {
 
 async fn c06_a_wait_ends_when_the_waiter_ahead_expires(ctx: &Context) -> Check {
     let name = name("places")?;
-    let reader = || Claim { share: LockMode::SHARED, ..ctx.fifo(&name) };
+    let reader = || Claim { lock_mode: LockMode::SHARED, ..ctx.fifo(&name) };
     let first = reader();
     let writer = ctx.fifo(&name);
     let second = reader();

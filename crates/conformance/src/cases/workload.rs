@@ -148,7 +148,7 @@ enum Outcome {
 impl Task<'_> {
     async fn run(&mut self, mut numbers: RangeInclusive<u64>) -> Check {
         while let Some(number) = numbers.next() {
-            if self.ctx.features.capabilities.together && self.rng.u8(..6) == 0 {
+            if self.ctx.features.capabilities.atomic_batch && self.rng.u8(..6) == 0 {
                 let numbers: Vec<u64> = [number].into_iter().chain(numbers.next()).collect();
                 self.claim_batch(&numbers).await?;
                 continue;
@@ -171,9 +171,13 @@ impl Task<'_> {
     async fn claim_batch(&mut self, numbers: &[u64]) -> Check {
         let mut claims = Vec::new();
         for (_, (text, permits)) in numbers.iter().zip(NAMES) {
-            let share = if permits == 0 { LockMode::EXCLUSIVE } else { LockMode::permits(1, permits)? };
-            let claim =
-                Claim { share, turn: QueuePolicy::Now, ttl: self.ttl, ..self.ctx.claim(&name(text)?) };
+            let lock_mode = if permits == 0 { LockMode::EXCLUSIVE } else { LockMode::permits(1, permits)? };
+            let claim = Claim {
+                lock_mode,
+                queue_policy: QueuePolicy::Now,
+                ttl: self.ttl,
+                ..self.ctx.claim(&name(text)?)
+            };
             claims.push(claim);
         }
         // Use either order, as two unrelated programs might.
@@ -192,7 +196,7 @@ impl Task<'_> {
                     held = Some((sent, statuses));
                     break;
                 }
-                Some(Ok(BatchResult::None { index, standing: status })) => {
+                Some(Ok(BatchResult::None { index, status })) => {
                     self.wait(&claims[index], &status.cursor).await
                 }
                 Some(Err(_)) | None => self.recorder.fault(self.number, "fault in a batch"),
@@ -226,17 +230,17 @@ impl Task<'_> {
 
     fn random_claim(&mut self) -> Check<Claim> {
         let capabilities = &self.ctx.features.capabilities;
-        let names = if capabilities.shares == LockModeSupport::Any { NAMES.len() } else { 1 };
+        let names = if capabilities.lock_modes == LockModeSupport::Any { NAMES.len() } else { 1 };
         let (text, permits) = NAMES[self.rng.usize(..names)];
-        let share = match permits {
+        let lock_mode = match permits {
             0 if names > 1 && text != NAMES[0].0 && self.rng.bool() => LockMode::SHARED,
             0 => LockMode::EXCLUSIVE,
             of => LockMode::permits(self.rng.u32(1..=2), of)?,
         };
         let turns = [QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo, QueuePolicy::Fifo];
         let turns = if capabilities.queueing == Queueing::Never { &turns[..2] } else { &turns };
-        let turn = turns[self.rng.usize(..turns.len())];
-        Ok(Claim { share, turn, ttl: self.ttl, ..self.ctx.claim(&name(text)?) })
+        let queue_policy = turns[self.rng.usize(..turns.len())];
+        Ok(Claim { lock_mode, queue_policy, ttl: self.ttl, ..self.ctx.claim(&name(text)?) })
     }
 
     /// Randomly returns a number of polls after which to drop a future.
@@ -274,7 +278,9 @@ impl Task<'_> {
                     self.record(number, EventKind::Granted { token: grant.token, valid_until });
                     return Ok(Outcome::Granted(grant.token, valid_until));
                 }
-                State::Waiting { .. } if claim.turn == QueuePolicy::Now => return Ok(Outcome::GaveUp),
+                State::Waiting { .. } if claim.queue_policy == QueuePolicy::Now => {
+                    return Ok(Outcome::GaveUp);
+                }
                 State::Waiting { .. } => {
                     self.record(number, EventKind::Queued);
                     self.wait(claim, &status.cursor).await;

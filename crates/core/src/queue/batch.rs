@@ -42,7 +42,7 @@ impl Queue {
         let mut failed = None;
         for (index, (queue, claim)) in pairs.iter_mut().enumerate() {
             // Ignore the queue policy: an entry left in one queue would be a partial result.
-            let now = Claim { turn: QueuePolicy::Now, ..(*claim).clone() };
+            let now = Claim { queue_policy: QueuePolicy::Now, ..(*claim).clone() };
             match queue.claim(at, &now, counter, life.cloned()) {
                 Ok(state @ State::Granted(_)) => states.push(state),
                 Ok(state) => failed = Some(Ok(BatchState::None { index, state })),
@@ -81,7 +81,7 @@ struct Savepoint {
 
 impl Savepoint {
     fn of(queue: &Queue, claim: &Claim) -> Self {
-        let Queue { members, shut: cooldown, tombstones, version } = queue;
+        let Queue { members, cooldown, tombstones, version } = queue;
         let ids = [Some(claim.id), claim.succeeds].into_iter().flatten();
         let tombstones = ids.map(|id| (id, tombstones.until(id))).collect();
         Self { members: members.clone(), cooldown: cooldown.clone(), version: *version, tombstones }
@@ -90,7 +90,7 @@ impl Savepoint {
     fn restore(self, queue: &mut Queue) {
         let Self { members, cooldown, version, tombstones } = self;
         queue.members = members;
-        queue.shut = cooldown;
+        queue.cooldown = cooldown;
         queue.version = version;
         for (id, until) in tombstones {
             queue.tombstones.restore(id, until);

@@ -40,18 +40,19 @@ impl Queue {
             return self.transfer(at, old, claim, counter, life);
         }
         if let Some(index) = mine {
-            let current_mode = self.members[index].share;
-            if current_mode != claim.share {
+            let current_mode = self.members[index].lock_mode;
+            if current_mode != claim.lock_mode {
                 return Err(Rejection::OtherShare { stands: current_mode });
             }
             self.members[index].until = at.boot.after(WAITER_TTL);
             self.members[index].renewed = at.boot;
         }
-        if let Some(theirs) = self.members.iter().map(|m| m.share).find(|share| claim.share.disagrees(*share))
+        if let Some(theirs) =
+            self.members.iter().map(|m| m.lock_mode).find(|lock_mode| claim.lock_mode.disagrees(*lock_mode))
         {
             return Err(Rejection::Disagrees { theirs });
         }
-        if let Some(cooldown) = &self.shut {
+        if let Some(cooldown) = &self.cooldown {
             let remaining = cooldown.to_cooldown(at.boot);
             if mine.is_none() {
                 self.join(at.boot, claim, life);
@@ -60,9 +61,9 @@ impl Queue {
         }
         let ahead = match mine {
             Some(index) => self.ahead_of(index),
-            None => self.ahead_of_newcomer(at.boot, claim.turn),
+            None => self.ahead_of_newcomer(at.boot, claim.queue_policy),
         };
-        if admit(&ahead, claim.share) != Verdict::Admit {
+        if admit(&ahead, claim.lock_mode) != Verdict::Admit {
             let retry_after = self.first_expiry_ahead(mine).map(|until| until.since(at.boot));
             let mine = mine.or_else(|| self.join(at.boot, claim, life));
             let ahead = mine.map_or(ahead.len(), |index| self.ahead_of(index).len());
@@ -145,7 +146,7 @@ impl Queue {
         entry.until = at.boot.after(ttl);
         entry.renewed = at.boot;
         let since = at.boot;
-        entry.held = Some(Held { token, first: token, run: tokens, since, renewals: 0, tenure: 1 });
+        entry.held = Some(Held { token, first: token, tokens, since, renewals: 0, tenure: 1 });
         self.version += 1;
         Ok(State::Granted(Grant { token, tokens, ttl }))
     }
@@ -167,16 +168,16 @@ impl Queue {
             entry.until = at.boot.after(claim.ttl);
         }
         let ttl = entry.until.since(at.boot);
-        State::Granted(Grant { token: held.first, tokens: held.run, ttl })
+        State::Granted(Grant { token: held.first, tokens: held.tokens, ttl })
     }
 
     fn join(&mut self, now: BootTime, claim: &Claim, life: Option<Arc<str>>) -> Option<usize> {
-        let joins = claim.turn != QueuePolicy::Now || crate::fault!("failed_try_stays_queued");
+        let joins = claim.queue_policy != QueuePolicy::Now || crate::fault!("failed_try_stays_queued");
         joins.then(|| self.push(now, claim, life))
     }
 
     fn push(&mut self, now: BootTime, claim: &Claim, life: Option<Arc<str>>) -> usize {
-        let place = self.members.iter().map(|entry| entry.place + 1).max().unwrap_or(1);
+        let place = self.members.iter().map(|entry| entry.position + 1).max().unwrap_or(1);
         self.members.push(QueueEntry::waiting(now, claim, place, life));
         self.version += 1;
         self.members.len() - 1
@@ -194,17 +195,20 @@ impl Queue {
 
     fn ahead_of(&self, index: usize) -> Vec<LockMode> {
         let members = self.members.iter().enumerate();
-        members.filter(|(other, _)| self.is_ahead(*other, index)).map(|(_, entry)| entry.claims()).collect()
+        members
+            .filter(|(other, _)| self.is_ahead(*other, index))
+            .map(|(_, entry)| entry.reserved_mode())
+            .collect()
     }
 
     /// Returns the shares that a claim must leave room for if it is not yet queued.
-    fn ahead_of_newcomer(&self, now: BootTime, turn: QueuePolicy) -> Vec<LockMode> {
+    fn ahead_of_newcomer(&self, now: BootTime, queue_policy: QueuePolicy) -> Vec<LockMode> {
         let counts = |entry: &&QueueEntry| {
             let long = now.since(entry.since) >= LONG_WAIT;
-            let queued = turn == QueuePolicy::Fifo || entry.turn == QueuePolicy::Fifo || long;
+            let queued = queue_policy == QueuePolicy::Fifo || entry.queue_policy == QueuePolicy::Fifo || long;
             entry.held.is_some() || (queued && !crate::fault!("admission_ignores_queue"))
         };
-        self.members.iter().filter(counts).map(QueueEntry::claims).collect()
+        self.members.iter().filter(counts).map(QueueEntry::reserved_mode).collect()
     }
 
     /// Returns the earliest expiry among the entries ahead.
@@ -244,14 +248,14 @@ impl Queue {
         self.members.push(QueueEntry {
             id,
             owner: Owner::default(),
-            share: LockMode::EXCLUSIVE,
-            wanted: None,
-            reshape: 0,
-            turn: QueuePolicy::Any,
+            lock_mode: LockMode::EXCLUSIVE,
+            upgrade_to: None,
+            mode_sequence: 0,
+            queue_policy: QueuePolicy::Any,
             ttl: TOMBSTONE_TTL,
-            aftermath: LockDelay::NONE,
+            lock_delay: LockDelay::NONE,
             note: tenure.note.clone(),
-            place: self.members.iter().map(|entry| entry.place + 1).max().unwrap_or(1),
+            position: self.members.iter().map(|entry| entry.position + 1).max().unwrap_or(1),
             since: now,
             until: now.after(TOMBSTONE_TTL),
             renewed: now,
@@ -259,12 +263,12 @@ impl Queue {
             held: Some(Held {
                 token: tenure.token,
                 first: tenure.token,
-                run: 1,
+                tokens: 1,
                 since: now,
                 renewals: 1,
                 tenure: tenure.count,
             }),
-            life: None,
+            liveness_id: None,
         });
         Renewal::Kept { ttl: TOMBSTONE_TTL, server_time: Some(at.wall) }
     }
@@ -286,7 +290,7 @@ impl Queue {
         if let ReleaseMode::Closed { lasting, note } = mode {
             let cooldown = StoredCooldown { until: now.after(lasting), by: entry.owner, note };
             let cooldown = Some(cooldown).filter(|_| !lasting.is_zero());
-            self.shut = self.shut.take().into_iter().chain(cooldown).reduce(StoredCooldown::longer);
+            self.cooldown = self.cooldown.take().into_iter().chain(cooldown).reduce(StoredCooldown::longer);
         }
         Release::Released
     }
@@ -294,26 +298,31 @@ impl Queue {
     /// Ends the cooldown if `by` started it, and returns whether it did. The queue must have been
     /// [swept](Self::sweep).
     pub fn end_cooldown(&mut self, by: &Owner) -> bool {
-        let ended = self.shut.take_if(|cooldown| cooldown.by.id() == by.id()).is_some();
+        let ended = self.cooldown.take_if(|cooldown| cooldown.by.id() == by.id()).is_some();
         self.version += u64::from(ended);
         ended
     }
 }
 
 impl QueueEntry {
-    /// Creates the entry of a claim that joins the queue at position `place`.
-    pub(super) fn waiting(now: BootTime, claim: &Claim, place: u64, life: Option<Arc<str>>) -> Self {
+    /// Creates the entry of a claim that joins the queue at `position`.
+    pub(super) fn waiting(
+        now: BootTime,
+        claim: &Claim,
+        position: u64,
+        liveness_id: Option<Arc<str>>,
+    ) -> Self {
         let Claim {
             name: _,
             id,
             owner,
-            share,
-            reshape,
-            turn,
+            lock_mode,
+            mode_sequence,
+            queue_policy,
             ttl,
             note,
             anchored,
-            aftermath,
+            lock_delay,
             succeeds: _,
             tokens: _,
             seen: _,
@@ -323,20 +332,20 @@ impl QueueEntry {
         Self {
             id: *id,
             owner: Owner::clone(owner),
-            share: *share,
-            wanted: None,
-            reshape: *reshape,
-            turn: *turn,
+            lock_mode: *lock_mode,
+            upgrade_to: None,
+            mode_sequence: *mode_sequence,
+            queue_policy: *queue_policy,
             ttl: *ttl,
-            aftermath: *aftermath,
+            lock_delay: *lock_delay,
             note: note.clone(),
-            place,
+            position,
             since: now,
             until: now.after(WAITER_TTL),
             renewed: now,
             held: None,
             anchored: *anchored,
-            life,
+            liveness_id,
         }
     }
 }

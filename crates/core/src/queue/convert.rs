@@ -14,30 +14,30 @@ impl Queue {
         counter: &mut Counter,
     ) -> Result<State, Rejection> {
         let entry = &mut self.members[index];
-        let held = entry.share;
+        let held = entry.lock_mode;
         // Otherwise a delayed earlier request could downgrade the current writer without its knowledge.
-        if claim.reshape < entry.reshape && !crate::fault!("stale_conversion_applied") {
+        if claim.mode_sequence < entry.mode_sequence && !crate::fault!("stale_conversion_applied") {
             return Err(Rejection::Outdated);
         }
-        if held.disagrees(claim.share) {
+        if held.disagrees(claim.lock_mode) {
             return Err(Rejection::Disagrees { theirs: held });
         }
         // A smaller amount under a different limit may still conflict, such as two of three permits alongside
         // five readers.
-        if held.of() != claim.share.of() {
+        if held.of() != claim.lock_mode.of() {
             return Err(Rejection::OtherKind { held });
         }
-        if claim.share.take() > held.take() {
+        if claim.lock_mode.take() > held.take() {
             if !held.excludes(held) && !crate::fault!("plain_reader_can_upgrade") {
                 return Err(Rejection::CannotGrow { held });
             }
             return self.upgrade(at, index, claim, counter);
         }
-        entry.reshape = claim.reshape;
+        entry.mode_sequence = claim.mode_sequence;
         // Cancel any pending upgrade, which may unblock the waiters behind it.
-        let cancelled_upgrade = entry.wanted.take().is_some();
-        if cancelled_upgrade || claim.share != held {
-            entry.share = claim.share;
+        let cancelled_upgrade = entry.upgrade_to.take().is_some();
+        if cancelled_upgrade || claim.lock_mode != held {
+            entry.lock_mode = claim.lock_mode;
             self.version += 1;
         }
         Ok(self.repeat(at, index, claim, counter))
@@ -53,11 +53,11 @@ impl Queue {
         counter: &mut Counter,
     ) -> Result<State, Rejection> {
         let others = self.other_holders(index, |_| true);
-        let blocked = if let Some(cooldown) = &self.shut {
+        let blocked = if let Some(cooldown) = &self.cooldown {
             // A reader that is presumed dead may still be reading, so an upgrade waits like a new
             // acquisition.
             Some(State::Closed(cooldown.to_cooldown(at.boot)))
-        } else if admit(&others, claim.share) != Verdict::Admit {
+        } else if admit(&others, claim.lock_mode) != Verdict::Admit {
             let retry_after = self.first_holder_expiry(index).map(|until| until.since(at.boot));
             Some(State::Waiting { ahead: u32::try_from(others.len()).ok(), retry_after })
         } else {
@@ -65,10 +65,10 @@ impl Queue {
         };
         if let Some(state) = blocked {
             // A try leaves no pending upgrade, and cancels an earlier one: the latest request wins.
-            let wanted = (claim.turn != QueuePolicy::Now).then_some(claim.share);
+            let wanted = (claim.queue_policy != QueuePolicy::Now).then_some(claim.lock_mode);
             let entry = &mut self.members[index];
-            entry.reshape = claim.reshape;
-            if std::mem::replace(&mut entry.wanted, wanted) != wanted {
+            entry.mode_sequence = claim.mode_sequence;
+            if std::mem::replace(&mut entry.upgrade_to, wanted) != wanted {
                 self.version += 1;
             }
             return Ok(state);
@@ -79,13 +79,13 @@ impl Queue {
             Allocation::Refused(state) => return Ok(state),
         };
         let entry = &mut self.members[index];
-        entry.share = claim.share;
-        entry.wanted = None;
-        entry.reshape = claim.reshape;
+        entry.lock_mode = claim.lock_mode;
+        entry.upgrade_to = None;
+        entry.mode_sequence = claim.mode_sequence;
         if let Some(held) = &mut entry.held {
             held.token = token;
             held.first = token;
-            held.run = 1;
+            held.tokens = 1;
         }
         self.version += 1;
         let ttl = self.members[index].until.since(at.boot);
@@ -96,7 +96,7 @@ impl Queue {
     pub(super) fn other_holders(&self, index: usize, counts: impl Fn(&QueueEntry) -> bool) -> Vec<LockMode> {
         let members = self.members.iter().enumerate();
         let others = members.filter(|(other, entry)| *other != index && entry.held.is_some());
-        others.filter(|(_, entry)| counts(entry)).map(|(_, entry)| entry.share).collect()
+        others.filter(|(_, entry)| counts(entry)).map(|(_, entry)| entry.lock_mode).collect()
     }
 
     fn first_holder_expiry(&self, index: usize) -> Option<BootTime> {

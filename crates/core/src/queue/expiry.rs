@@ -17,7 +17,7 @@ impl Queue {
     /// the time. Changes made by this method must always be written back, or the next operation would
     /// subtract the same step again.
     pub fn rewind(&mut self, written: &mut BootTime, now: BootTime) {
-        let Self { members, shut: cooldown, tombstones: _, version: _ } = self;
+        let Self { members, cooldown, tombstones: _, version: _ } = self;
         // Tombstones are not adjusted: keeping them longer is harmless, and there may be a hundred thousand.
         let by = members.iter().map(|entry| entry.renewed).fold(*written, BootTime::max).since(now);
         for QueueEntry { since, until, renewed, held, .. } in members {
@@ -36,7 +36,7 @@ impl Queue {
     /// operation.
     pub fn sweep(&mut self, now: BootTime, is_dead: impl Fn(&QueueEntry) -> bool) {
         self.version = self.version_after_sweep(now, &is_dead);
-        self.shut = self.cooldown_after_sweep(now, &is_dead);
+        self.cooldown = self.cooldown_after_sweep(now, &is_dead);
         let mut ended = Vec::new();
         self.members.retain(|entry| {
             let has_ended = entry.has_ended(now, &is_dead);
@@ -70,7 +70,7 @@ impl Queue {
     fn version_after_sweep(&self, now: BootTime, is_dead: &impl Fn(&QueueEntry) -> bool) -> u64 {
         let over = self.members.iter().filter(|entry| entry.has_ended(now, is_dead));
         let left = over.clone().filter_map(|entry| entry.lock_delay_end(now, is_dead));
-        let cooldowns = self.shut.iter().map(|cooldown| cooldown.until).chain(left);
+        let cooldowns = self.cooldown.iter().map(|cooldown| cooldown.until).chain(left);
         let steps = over.count() + cooldowns.filter(|until| *until <= now).count();
         self.version + u64::try_from(steps).unwrap_or(u64::MAX)
     }
@@ -85,7 +85,7 @@ impl Queue {
             let until = entry.lock_delay_end(now, is_dead)?;
             Some(StoredCooldown { until, by: entry.owner.clone(), note: Note::NONE })
         });
-        let cooldowns = self.shut.iter().cloned().chain(left);
+        let cooldowns = self.cooldown.iter().cloned().chain(left);
         cooldowns.filter(|cooldown| cooldown.until > now).reduce(StoredCooldown::longer)
     }
 
@@ -95,7 +95,7 @@ impl Queue {
         let left =
             self.members.iter().filter(expired).filter_map(|entry| entry.lock_delay_end(now, &|_| false));
         let ends = self.members.iter().map(|entry| entry.until).chain(left);
-        let ends = ends.chain(self.shut.iter().map(|cooldown| cooldown.until));
+        let ends = ends.chain(self.cooldown.iter().map(|cooldown| cooldown.until));
         ends.filter(|until| *until > now).min().map_or(Readiness::NotYet, Readiness::NotBefore)
     }
 }
@@ -111,7 +111,7 @@ impl QueueEntry {
         let held = self.held.as_ref().filter(|_| !crate::fault!("lock_delay_skipped"))?;
         // An anchored lease may have outlasted its TTL, so it ends when its holder is found dead.
         let end = if self.anchored && is_dead(self) { now } else { self.until.min(now) };
-        let until = end.after(self.aftermath.delay).max(held.since.after(self.aftermath.at_least));
+        let until = end.after(self.lock_delay.delay).max(held.since.after(self.lock_delay.at_least));
         (until > end).then_some(until)
     }
 }
@@ -135,13 +135,13 @@ mod tests {
             name: LockName::parse("a").unwrap(),
             id: ClaimId::from_bytes([id; 16]),
             owner: Arc::default(),
-            share: LockMode::EXCLUSIVE,
-            reshape: 0,
-            turn: QueuePolicy::Any,
+            lock_mode: LockMode::EXCLUSIVE,
+            mode_sequence: 0,
+            queue_policy: QueuePolicy::Any,
             ttl: TTL,
             note: Note::NONE,
             anchored: false,
-            aftermath: LockDelay::NONE,
+            lock_delay: LockDelay::NONE,
             succeeds: None,
             tokens: 1,
             seen: None,
@@ -195,6 +195,6 @@ mod tests {
         let mut written = START;
         queue.rewind(&mut written, hour_before);
         queue.sweep(hour_before.after(TTL), |_| false);
-        assert_eq!(queue.shut, None);
+        assert_eq!(queue.cooldown, None);
     }
 }

@@ -56,17 +56,17 @@ pub enum Readiness {
 impl Queue {
     /// Returns the waiters and pending upgrades that can now be granted, and so should be woken.
     pub fn ready(&self) -> impl Iterator<Item = &QueueEntry> {
-        let open = self.shut.is_none() && !crate::fault!("release_wakes_nobody");
+        let open = self.cooldown.is_none() && !crate::fault!("release_wakes_nobody");
         let mut ahead: Vec<LockMode> = Vec::new();
         let mut waiters: Vec<&QueueEntry> = Vec::new();
         for entry in self.members.iter().filter(|_| open) {
-            if entry.held.is_some() { ahead.push(entry.claims()) } else { waiters.push(entry) }
+            if entry.held.is_some() { ahead.push(entry.reserved_mode()) } else { waiters.push(entry) }
         }
         // `ahead` only grows. Once it fills even the widest limit, no later waiter can be admitted.
         let full = |ahead: &[LockMode]| admit(ahead, LockMode::SHARED) != Verdict::Admit;
         let upgrades = self.members.iter().enumerate().filter(move |(index, entry)| {
             let fits = |wanted| admit(&self.other_holders(*index, |_| true), wanted) == Verdict::Admit;
-            open && entry.held.is_some() && entry.wanted.is_some_and(fits)
+            open && entry.held.is_some() && entry.upgrade_to.is_some_and(fits)
         });
         let waiting = waiters
             .into_iter()
@@ -74,8 +74,8 @@ impl Queue {
                 if full(&ahead) {
                     return None;
                 }
-                let admitted = admit(&ahead, entry.share) == Verdict::Admit;
-                ahead.push(entry.share);
+                let admitted = admit(&ahead, entry.lock_mode) == Verdict::Admit;
+                ahead.push(entry.lock_mode);
                 Some(admitted.then_some(entry))
             })
             .flatten();
@@ -107,7 +107,7 @@ impl Queue {
         }
         if mine.held.is_some() {
             return mine
-                .wanted
+                .upgrade_to
                 .map_or(Readiness::Ready, |wanted| self.upgrade_readiness(now, index, wanted, wakes));
         }
         if let Some(cooldown) = self.cooldown_at(now) {
@@ -116,8 +116,8 @@ impl Queue {
         let members = self.members.iter().enumerate();
         let ahead = members.filter(|(other, _)| self.is_ahead(*other, index)).map(|(_, entry)| entry);
         let (expired, live): (Vec<_>, Vec<_>) = ahead.partition(|entry| entry.until <= now);
-        let shares: Vec<LockMode> = live.iter().map(|entry| entry.claims()).collect();
-        let admitted = admit(&shares, mine.share) == Verdict::Admit;
+        let shares: Vec<LockMode> = live.iter().map(|entry| entry.reserved_mode()).collect();
+        let admitted = admit(&shares, mine.lock_mode) == Verdict::Admit;
         if admitted && wakes && (expired.is_empty() || !crate::fault!("expiry_wakes_nobody")) {
             return Readiness::Ready;
         }
@@ -148,12 +148,12 @@ impl Queue {
             // A failed try to upgrade, which left no pending upgrade.
             Some(entry)
                 if entry.held.is_some()
-                    && entry.wanted.is_none()
+                    && entry.upgrade_to.is_none()
                     && matches!(response, State::Waiting { .. } | State::Closed(_)) =>
             {
                 Watch::Any(self.version)
             }
-            Some(entry) if entry.held.is_some() && entry.wanted.is_none() => Watch::Hold(id),
+            Some(entry) if entry.held.is_some() && entry.upgrade_to.is_none() => Watch::Hold(id),
             Some(_) => Watch::Turn(id),
             None => Watch::Any(self.version),
         }

@@ -39,7 +39,7 @@ impl Rejection {
     /// Converts the rejection into the error for the caller.
     #[must_use]
     pub fn into_error(self, store: &str, claim: &Claim) -> Error {
-        let Claim { name, share: mine, .. } = claim;
+        let Claim { name, lock_mode: mine, .. } = claim;
         let error =
             |kind, message: &str| StoreError::new(kind, Op::Claim, store).about(name).with_message(message);
         let config_error = |message: String, help: &str| Error::from(ConfigError::new(message).help(help));

@@ -34,9 +34,9 @@ impl QueueEntry {
         Entry {
             id: self.id,
             owner: self.owner.clone(),
-            share: self.share,
-            wanted: self.wanted,
-            reshape: self.reshape,
+            lock_mode: self.lock_mode,
+            upgrade_to: self.upgrade_to,
+            mode_sequence: self.mode_sequence,
             note: self.note.clone(),
             token: held.map(|held| held.token),
             tenure: held.map_or(0, |held| held.tenure),

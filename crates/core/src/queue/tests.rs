@@ -30,7 +30,9 @@ enum Step {
 
 fn steps() -> Vec<Step> {
     let states = (0..CLAIMS).flat_map(|claim| {
-        MODES.into_iter().flat_map(move |share| POLICIES.map(|turn| Step::Submit(claim, share, turn)))
+        MODES.into_iter().flat_map(move |lock_mode| {
+            POLICIES.map(|queue_policy| Step::Submit(claim, lock_mode, queue_policy))
+        })
     });
     let others =
         (0..CLAIMS).flat_map(|claim| [Step::ResendStale(claim), Step::Release(claim), Step::Transfer(claim)]);
@@ -44,13 +46,13 @@ fn claim(id: u128, number: usize) -> Claim {
         name: LockName::parse("a").unwrap(),
         id: ClaimId::from_bytes(id.to_be_bytes()),
         owner: Arc::default(),
-        share: LockMode::SHARED,
-        reshape: 0,
-        turn: QueuePolicy::Any,
+        lock_mode: LockMode::SHARED,
+        mode_sequence: 0,
+        queue_policy: QueuePolicy::Any,
         ttl: TTL,
         note: Note::NONE,
         anchored: false,
-        aftermath: LockDelay { delay, at_least: Duration::ZERO },
+        lock_delay: LockDelay { delay, at_least: Duration::ZERO },
         succeeds: None,
         tokens: 2,
         seen: None,
@@ -87,7 +89,7 @@ impl Scenario {
 
     fn held(&self, claim: &Claim) -> Option<(LockMode, Token)> {
         let entry = self.queue.members.iter().find(|entry| entry.id == claim.id)?;
-        Some((entry.share, entry.held.as_ref()?.first))
+        Some((entry.lock_mode, entry.held.as_ref()?.first))
     }
 
     fn apply(&mut self, step: Step) {
@@ -98,21 +100,22 @@ impl Scenario {
         }
         self.queue.sweep(self.now, |_| false);
         match step {
-            Step::Submit(number, share, turn) => {
+            Step::Submit(number, lock_mode, queue_policy) => {
                 let was = &self.claims[number];
-                let reshape = was.reshape + u32::from(was.share != share && self.held(was).is_some());
-                self.claims[number] = Claim { share, reshape, turn, ..was.clone() };
+                let mode_sequence =
+                    was.mode_sequence + u32::from(was.lock_mode != lock_mode && self.held(was).is_some());
+                self.claims[number] = Claim { lock_mode, mode_sequence, queue_policy, ..was.clone() };
                 self.submit(&self.claims[number].clone());
             }
             Step::ResendStale(number) => {
                 let claim = &self.claims[number];
-                if let Some(reshape) = claim.reshape.checked_sub(1) {
-                    let share = if claim.share == LockMode::SHARED {
+                if let Some(mode_sequence) = claim.mode_sequence.checked_sub(1) {
+                    let lock_mode = if claim.lock_mode == LockMode::SHARED {
                         LockMode::UPGRADEABLE
                     } else {
                         LockMode::SHARED
                     };
-                    let old = Claim { share, reshape, ..claim.clone() };
+                    let old = Claim { lock_mode, mode_sequence, ..claim.clone() };
                     let before = self.held(&old);
                     self.submit(&old);
                     // A claim that no longer holds may have been forgotten, and then counts as a new claim.
@@ -138,8 +141,8 @@ impl Scenario {
 
     fn replace_id(&mut self, number: usize, succeeds: Option<ClaimId>) {
         self.ids += 1;
-        let share = self.claims[number].share;
-        self.claims[number] = Claim { succeeds, share, ..claim(self.ids, number) };
+        let lock_mode = self.claims[number].lock_mode;
+        self.claims[number] = Claim { succeeds, lock_mode, ..claim(self.ids, number) };
     }
 
     fn submit(&mut self, claim: &Claim) {
@@ -154,10 +157,10 @@ impl Scenario {
                 let is_new = held.is_none_or(|(_, token)| token != grant.token);
                 assert!(!is_new || self.highest < Some(grant.token), "tokens rise: {trace:?}");
                 self.highest = self.highest.max(grant.token.after(grant.tokens - 1));
-                assert_eq!(self.held(claim), Some((claim.share, grant.token)), "{trace:?}");
+                assert_eq!(self.held(claim), Some((claim.lock_mode, grant.token)), "{trace:?}");
                 let mut mine = self.queue.members.iter().filter(|entry| entry.id == claim.id);
                 assert!(
-                    mine.all(|entry| entry.wanted.is_none()),
+                    mine.all(|entry| entry.upgrade_to.is_none()),
                     "a granted claim must have no pending upgrade: {trace:?}"
                 );
                 let fits = claim.succeeds.is_some() || held.is_some() || {
@@ -166,25 +169,24 @@ impl Scenario {
                         .members
                         .iter()
                         .filter(|other| other.id != claim.id && other.held.is_some());
-                    let others: Vec<LockMode> = others.map(super::QueueEntry::claims).collect();
-                    admit(&others, claim.share) == Verdict::Admit
+                    let others: Vec<LockMode> = others.map(super::QueueEntry::reserved_mode).collect();
+                    admit(&others, claim.lock_mode) == Verdict::Admit
                 };
                 assert!(fits, "a new claim must wait behind a pending upgrade: {trace:?}");
                 assert!(
-                    before.shut.is_none() || held.is_some() || claim.succeeds.is_some(),
+                    before.cooldown.is_none() || held.is_some() || claim.succeeds.is_some(),
                     "a new claim must not be granted in a cooldown: {trace:?}"
                 );
             }
             Ok(_) => {
                 assert_eq!(self.held(claim), held, "a claim request must not end a lease: {trace:?}");
-                let is_queued =
-                    self.queue.members.iter().any(|entry| {
-                        entry.id == claim.id && (entry.held.is_none() || entry.wanted.is_some())
-                    });
+                let is_queued = self.queue.members.iter().any(|entry| {
+                    entry.id == claim.id && (entry.held.is_none() || entry.upgrade_to.is_some())
+                });
                 let was_queued =
                     before.members.iter().any(|entry| entry.id == claim.id && entry.held.is_none());
                 assert!(
-                    claim.turn != QueuePolicy::Now || !is_queued || was_queued,
+                    claim.queue_policy != QueuePolicy::Now || !is_queued || was_queued,
                     "a failed try must leave no entry: {trace:?}"
                 );
             }
@@ -202,25 +204,27 @@ impl Scenario {
         let queue = &self.queue;
         let trace = &self.trace;
         let holders: Vec<_> = queue.members.iter().filter(|entry| entry.held.is_some()).collect();
-        let taken: u64 = holders.iter().map(|entry| u64::from(entry.share.take())).sum();
+        let taken: u64 = holders.iter().map(|entry| u64::from(entry.lock_mode.take())).sum();
         assert!(
-            holders.iter().all(|entry| taken <= u64::from(entry.share.of())),
+            holders.iter().all(|entry| taken <= u64::from(entry.lock_mode.of())),
             "holders must not exceed the limit: {trace:?}"
         );
-        let upgrades: Vec<_> = queue.members.iter().filter(|entry| entry.wanted.is_some()).collect();
+        let upgrades: Vec<_> = queue.members.iter().filter(|entry| entry.upgrade_to.is_some()).collect();
         assert!(upgrades.len() <= 1, "two pending upgrades would deadlock: {trace:?}");
         assert!(
-            upgrades.iter().all(|entry| entry.held.is_some() && entry.claims().take() > entry.share.take()),
+            upgrades
+                .iter()
+                .all(|entry| entry.held.is_some() && entry.reserved_mode().take() > entry.lock_mode.take()),
             "{trace:?}"
         );
         // A waiter is woken if and only if it is its turn.
         let woken: Vec<ClaimId> = queue.ready().map(|entry| entry.id).collect();
-        for entry in queue.members.iter().filter(|entry| entry.held.is_none() || entry.wanted.is_some()) {
+        for entry in queue.members.iter().filter(|entry| entry.held.is_none() || entry.upgrade_to.is_some()) {
             let ready = queue.readiness(self.now, Watch::Turn(entry.id)) == Readiness::Ready;
             assert_eq!(ready, woken.contains(&entry.id), "{entry:?} of {queue:?}: {trace:?}");
         }
         // Either a waiter can proceed, or it is blocked by something that will expire.
-        let stuck = woken.is_empty() && holders.is_empty() && queue.shut.is_none();
+        let stuck = woken.is_empty() && holders.is_empty() && queue.cooldown.is_none();
         assert!(!stuck || queue.members.is_empty(), "no waiter can proceed: {trace:?}");
     }
 

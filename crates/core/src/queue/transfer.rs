@@ -18,7 +18,8 @@ impl Queue {
     ) -> Result<State, Rejection> {
         let holds = |entry: &QueueEntry| entry.id == old && entry.held.is_some();
         let held = self.members.iter().find(|entry| holds(entry));
-        let Some((current_mode, place, old_ttl)) = held.map(|entry| (entry.share, entry.place, entry.ttl))
+        let Some((current_mode, place, old_ttl)) =
+            held.map(|entry| (entry.lock_mode, entry.position, entry.ttl))
         else {
             // The result is final: a duplicate of this request must not take over a later grant to the old
             // id.
@@ -27,14 +28,14 @@ impl Queue {
             return Ok(State::Spent);
         };
         // Otherwise a retry after a lost response would change the share.
-        if current_mode != claim.share {
+        if current_mode != claim.lock_mode {
             return Err(Rejection::OtherShare { stands: current_mode });
         }
         let (token, tokens) = match allocate_tokens(at, claim, claim.tokens, counter)? {
             Allocation::Range(token, tokens) => (token, tokens),
             Allocation::Refused(state) => return Ok(state),
         };
-        let held = Some(Held { token, first: token, run: tokens, since: at.boot, renewals: 0, tenure: 1 });
+        let held = Some(Held { token, first: token, tokens, since: at.boot, renewals: 0, tenure: 1 });
         let until = at.boot.after(claim.ttl);
         let successor = QueueEntry { until, held, ..QueueEntry::waiting(at.boot, claim, place, life) };
         self.withdraw(claim.id);

@@ -87,10 +87,9 @@ pub struct Capabilities {
     /// The strength of the fencing tokens.
     pub fencing: Fencing,
     /// The source of the tokens.
-    pub minting: TokenSource,
+    pub token_source: TokenSource,
     /// The supported lock modes.
-    #[doc(alias = "lock_modes")]
-    pub shares: LockModeSupport,
+    pub lock_modes: LockModeSupport,
     /// Whether waiters are queued.
     pub queueing: Queueing,
     /// What ends the lease of a dead holder.
@@ -98,18 +97,15 @@ pub struct Capabilities {
     /// How waiters are woken.
     pub wake: Wake,
     /// Whether a release can start a cooldown.
-    #[doc(alias = "cooldown")]
-    pub closing: bool,
+    pub cooldown: bool,
     /// Whether several locks can be claimed atomically ([`Store::claim_all`](crate::Store::claim_all)).
-    pub together: bool,
-    /// Whether a held claim can be upgraded or downgraded without releasing the lock ([`Claim::reshape`]).
-    #[doc(alias = "conversion")]
-    pub reshaping: bool,
+    pub atomic_batch: bool,
+    /// Whether a held claim can be upgraded or downgraded without releasing the lock ([`Claim::mode_sequence`]).
+    pub conversion: bool,
     /// Whether a lease can pass to another owner without the lock becoming free ([`Claim::succeeds`]).
-    pub succession: bool,
+    pub transfer: bool,
     /// Whether a lease that ends uncleanly can start a cooldown ([`LockDelay`]).
-    #[doc(alias = "lock_delay")]
-    pub aftermath: bool,
+    pub lock_delay: bool,
     /// The scope of the locks.
     pub reach: Reach,
     /// The supported range of TTLs.
@@ -123,7 +119,7 @@ impl Capabilities {
     ///
     /// The error names the unsupported feature or the duplicate lock.
     pub fn check_all(&self, claims: &[Claim]) -> Result<()> {
-        if !self.together {
+        if !self.atomic_batch {
             return Err(Unsupported::here("acquiring several locks atomically").into());
         }
         if let Some(index) = first_duplicate(claims.iter().map(|claim| &claim.name)) {
@@ -138,21 +134,21 @@ impl Capabilities {
     ///
     /// The error names the unsupported feature.
     pub fn check(&self, claim: &Claim) -> Result<()> {
-        let Self { minting, shares, queueing, ttl, succession, aftermath, .. } = self;
+        let Self { token_source, lock_modes, queueing, ttl, transfer, lock_delay, .. } = self;
         let unsupported = |what: &str| Err(Unsupported::here(what).into());
-        if *shares == LockModeSupport::Exclusive && claim.share != LockMode::EXCLUSIVE {
+        if *lock_modes == LockModeSupport::Exclusive && claim.lock_mode != LockMode::EXCLUSIVE {
             return unsupported("shared locks and permits");
         }
-        if *queueing == Queueing::Never && claim.turn == QueuePolicy::Fifo {
+        if *queueing == Queueing::Never && claim.queue_policy == QueuePolicy::Fifo {
             return unsupported("FIFO queueing (fair locks and write locks)");
         }
-        if *minting == TokenSource::Revision && claim.proposed.is_some() {
+        if *token_source == TokenSource::Revision && claim.proposed.is_some() {
             return unsupported("proposed tokens");
         }
-        if !succession && claim.succeeds.is_some() {
+        if !transfer && claim.succeeds.is_some() {
             return unsupported("handing a lease to another owner");
         }
-        if !aftermath && claim.aftermath != LockDelay::NONE {
+        if !lock_delay && claim.lock_delay != LockDelay::NONE {
             return unsupported("a cooldown after an unclean exit");
         }
         if !ttl.contains(&claim.ttl) {

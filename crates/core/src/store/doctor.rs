@@ -23,7 +23,7 @@ pub enum Health {
 impl Health {
     /// Returns the result's name, as it is printed.
     #[must_use]
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",
             Self::Unknown => "unknown",
@@ -35,7 +35,7 @@ impl Health {
 
 impl fmt::Display for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
+        f.write_str(self.as_str())
     }
 }
 
@@ -122,7 +122,7 @@ pub trait Doctor: Send + Sync {
     /// # Errors
     ///
     /// Fails if the store is unreachable or denies access.
-    async fn greet(&self) -> Result<String>;
+    async fn describe(&self) -> Result<String>;
 
     /// Makes the cheapest possible round trip. Returns the store's time if it has its own clock.
     ///
@@ -148,5 +148,5 @@ pub trait Doctor: Send + Sync {
     /// # Errors
     ///
     /// Fails if the store cannot be queried.
-    async fn bare(&self, name: &LockName) -> Result<Option<&'static str>>;
+    async fn baseline(&self, name: &LockName) -> Result<Option<&'static str>>;
 }

@@ -29,7 +29,7 @@ pub enum MarkerKind {
 impl MarkerKind {
     /// Returns the name that stores use for this kind.
     #[must_use]
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Once => "once",
             Self::Overdue => "overdue",
@@ -98,7 +98,7 @@ pub enum RecordKind {
 impl RecordKind {
     /// Returns the name that stores use for this kind.
     #[must_use]
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Run => "run",
             Self::Skip => "skip",
@@ -108,8 +108,8 @@ impl RecordKind {
 
     /// Parses a stored name. Returns `None` for a kind from a later version.
     #[must_use]
-    pub fn of_word(word: &str) -> Option<Self> {
-        [Self::Run, Self::Skip, Self::Event].into_iter().find(|kind| kind.word() == word)
+    pub fn parse(word: &str) -> Option<Self> {
+        [Self::Run, Self::Skip, Self::Event].into_iter().find(|kind| kind.as_str() == word)
     }
 }
 
@@ -184,9 +184,9 @@ pub trait Ledger: Send + Sync {
     /// # Errors
     ///
     /// Fails if the store cannot be queried.
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>>;
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>>;
 
-    /// Returns those of [`marks`](Ledger::marks) that have this key. That is at most one, except in a quorum whose nodes
+    /// Returns those of [`markers`](Ledger::markers) that have this key. That is at most one, except in a quorum whose nodes
     /// disagree.
     ///
     /// The default reads them all. A store that keeps markers apart should read only this one, because a lock may have
@@ -195,8 +195,8 @@ pub trait Ledger: Send + Sync {
     /// # Errors
     ///
     /// Fails if the store cannot be queried.
-    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
-        let mut markers = self.marks(kind, name).await?;
+    async fn markers_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        let mut markers = self.markers(kind, name).await?;
         markers.retain(|marker| marker.key == key);
         Ok(markers)
     }

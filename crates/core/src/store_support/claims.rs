@@ -38,7 +38,7 @@ pub fn batch_result(pairs: &[(Queue, &Claim)], batch: BatchState, at: Moment) ->
     };
     match batch {
         BatchState::All(states) => BatchResult::All(states.into_iter().enumerate().map(status).collect()),
-        BatchState::None { index, state } => BatchResult::None { index, standing: status((index, state)) },
+        BatchState::None { index, state } => BatchResult::None { index, status: status((index, state)) },
     }
 }
 

@@ -21,9 +21,9 @@ pub fn foreign_entry(id: ClaimId, tag: String, note: &str, left: Duration) -> En
     Entry {
         id,
         owner: foreign_owner(tag),
-        share: LockMode::EXCLUSIVE,
-        wanted: None,
-        reshape: 0,
+        lock_mode: LockMode::EXCLUSIVE,
+        upgrade_to: None,
+        mode_sequence: 0,
         note: Note::parse(note).unwrap_or_default(),
         token: None,
         tenure: 0,

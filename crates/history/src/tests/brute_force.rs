@@ -26,8 +26,9 @@ fn asked(rng: &mut fastrand::Rng) -> EventKind {
     EventKind::Asked {
         name: LockName::parse(["a", "a", "a", "b"][rng.usize(..4)]).unwrap(),
         attempt: 1,
-        turn: [QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo, QueuePolicy::Fifo][rng.usize(..4)],
-        share: shares[rng.usize(..shares.len())],
+        queue_policy: [QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo, QueuePolicy::Fifo]
+            [rng.usize(..4)],
+        lock_mode: shares[rng.usize(..shares.len())],
     }
 }
 
@@ -113,7 +114,7 @@ impl RawClaim<'_> {
 
     fn asked(&self) -> Option<(&LockName, QueuePolicy, LockMode)> {
         match &self.records[0].what {
-            EventKind::Asked { name, turn, share, .. } => Some((name, *turn, *share)),
+            EventKind::Asked { name, queue_policy, lock_mode, .. } => Some((name, *queue_policy, *lock_mode)),
             _ => None,
         }
     }
@@ -226,8 +227,8 @@ fn brute_force(records: &[Record]) -> BTreeSet<&'static str> {
             };
             let shares: Vec<LockMode> =
                 claims.iter().filter(inside).filter_map(|c| Some(c.asked()?.2)).collect();
-            let taken: u64 = shares.iter().map(|share| u64::from(share.take())).sum();
-            if shares.iter().any(|share| taken > u64::from(share.of())) {
+            let taken: u64 = shares.iter().map(|lock_mode| u64::from(lock_mode.take())).sum();
+            if shares.iter().any(|lock_mode| taken > u64::from(lock_mode.of())) {
                 found.insert("overlap");
             }
         }
@@ -240,7 +241,9 @@ fn check_claim(claim: &RawClaim<'_>, found: &mut BTreeSet<&'static str>) {
     for (at, record) in claim.records.iter().enumerate() {
         let before = granted.is_none_or(|granted| at < granted);
         let kind = match &record.what {
-            EventKind::Asked { name, turn, share, .. } if claim.asked() != Some((name, *turn, *share)) => {
+            EventKind::Asked { name, queue_policy, lock_mode, .. }
+                if claim.asked() != Some((name, *queue_policy, *lock_mode)) =>
+            {
                 "impossible"
             }
             EventKind::Queued if !before => "impossible",
@@ -269,12 +272,14 @@ fn check_pair(one: &RawClaim<'_>, other: &RawClaim<'_>, found: &mut BTreeSet<&'s
     if at < other.since() && mine >= theirs {
         found.insert("token order");
     }
-    let (Some((_, turn, share)), Some((_, their_turn, their_share))) = (one.asked(), other.asked()) else {
+    let (Some((_, queue_policy, lock_mode)), Some((_, their_turn, their_share))) =
+        (one.asked(), other.asked())
+    else {
         return;
     };
-    let strict = turn == QueuePolicy::Fifo || their_turn == QueuePolicy::Fifo;
+    let strict = queue_policy == QueuePolicy::Fifo || their_turn == QueuePolicy::Fifo;
     let was_queued = one.queued().is_some_and(|queued| queued < other.records[0].at) && one.never_expired();
-    if strict && was_queued && share.excludes(their_share) && mine > theirs {
+    if strict && was_queued && lock_mode.excludes(their_share) && mine > theirs {
         found.insert("queue order");
     }
 }

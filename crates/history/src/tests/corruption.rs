@@ -57,9 +57,11 @@ impl Corruptor {
         self.grants.clone()
     }
 
-    fn share(&self, grant: &Grant) -> (LockName, QueuePolicy, LockMode) {
+    fn request(&self, grant: &Grant) -> (LockName, QueuePolicy, LockMode) {
         match &self.records[grant.asked[0]].what {
-            EventKind::Asked { name, turn, share, .. } => (name.clone(), *turn, *share),
+            EventKind::Asked { name, queue_policy, lock_mode, .. } => {
+                (name.clone(), *queue_policy, *lock_mode)
+            }
             other => panic!("{other:?}"),
         }
     }
@@ -90,7 +92,7 @@ impl Corruptor {
         let mut pairs = Vec::new();
         for (at, early) in grants.iter().enumerate() {
             for late in &grants[at + 1..] {
-                if self.share(early).0 == self.share(late).0 && wanted(self, early, late) {
+                if self.request(early).0 == self.request(late).0 && wanted(self, early, late) {
                     pairs.push((early.clone(), late.clone()));
                 }
             }
@@ -110,7 +112,7 @@ impl Corruptor {
     /// Picks two conflicting grants where the earlier was released before the later was granted.
     fn conflicting_pair(&mut self) -> Option<(Grant, Grant)> {
         self.pair(|this, early, late| {
-            let excludes = this.share(early).2.excludes(this.share(late).2);
+            let excludes = this.request(early).2.excludes(this.request(late).2);
             excludes && early.released.is_some_and(|released| this.at(released) < this.at(late.granted))
         })
     }
@@ -202,12 +204,13 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
     }),
     ("two waiters served out of order", |it| {
         let (early, late) = it.pair(|this, early, late| {
-            let strict = this.share(early).1 == QueuePolicy::Fifo || this.share(late).1 == QueuePolicy::Fifo;
+            let strict =
+                this.request(early).1 == QueuePolicy::Fifo || this.request(late).1 == QueuePolicy::Fifo;
             // Keep the wait short, because an expired queue entry would excuse the reordering.
             let kept = early.asked.len() > 1
                 && this.at(early.granted).since(this.at(early.asked[0])) < Duration::from_millis(1800);
             let was_queued = early.queued.is_some_and(|queued| this.at(queued) < this.at(late.asked[0]));
-            strict && was_queued && kept && this.share(early).2.excludes(this.share(late).2)
+            strict && was_queued && kept && this.request(early).2.excludes(this.request(late).2)
         })?;
         let one = it.token(&early);
         let two = it.token(&late);
@@ -217,7 +220,7 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
     }),
     ("a reader turned into a writer", |it| {
         let (early, late) = it.pair(|this, early, late| {
-            let readers = [early, late].map(|grant| this.share(grant).2) == [LockMode::SHARED; 2];
+            let readers = [early, late].map(|grant| this.request(grant).2) == [LockMode::SHARED; 2];
             let end = early.released.map(|released| this.at(released));
             readers && early.renewed.is_empty() && end.is_some_and(|end| this.at(late.granted) < end)
         })?;
@@ -227,8 +230,8 @@ const CORRUPTIONS: &[(&str, Corruption)] = &[
             return None;
         }
         for asked in late.asked {
-            let EventKind::Asked { share, .. } = &mut it.records[asked].what else { return None };
-            *share = LockMode::EXCLUSIVE;
+            let EventKind::Asked { lock_mode, .. } = &mut it.records[asked].what else { return None };
+            *lock_mode = LockMode::EXCLUSIVE;
         }
         Some(())
     }),

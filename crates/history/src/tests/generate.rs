@@ -54,18 +54,18 @@ fn actor(rng: &mut fastrand::Rng, process: u32, number: u64) -> Actor {
         ("three", permits(1)),
         ("three", permits(2)),
     ];
-    let (name, share) = kinds[rng.usize(..kinds.len())];
+    let (name, lock_mode) = kinds[rng.usize(..kinds.len())];
     let claim = Claim {
         name: LockName::parse(name).unwrap(),
         id: ClaimId::from_bytes(((u128::from(process) << 64) | u128::from(number)).to_be_bytes()),
         owner: Arc::default(),
-        share,
-        reshape: 0,
-        turn: if rng.u8(..4) == 0 { QueuePolicy::Any } else { QueuePolicy::Fifo },
+        lock_mode,
+        mode_sequence: 0,
+        queue_policy: if rng.u8(..4) == 0 { QueuePolicy::Any } else { QueuePolicy::Fifo },
         ttl: Duration::from_secs(3),
         note: Note::NONE,
         anchored: false,
-        aftermath: leasehold_core::LockDelay::NONE,
+        lock_delay: leasehold_core::LockDelay::NONE,
         succeeds: None,
         tokens: 1,
         seen: None,

@@ -45,7 +45,7 @@ impl Lease {
         getter cancelled() -> CancellationToken;
         getter deadline() -> Option<Duration>;
         delegate set_deadline(after: Option<Duration>) -> Result<()>;
-        getter share() -> LockMode;
+        getter lock_mode() -> LockMode;
         block_mut upgrade() -> Result<Token>;
         block_mut upgrade_within(timeout: Duration) -> Result<Token>;
         block_mut try_upgrade() -> Result<Option<Token>>;

@@ -44,7 +44,7 @@ impl Leasehold {
         // On the engine, so that the cleanup finishes even if this future is dropped.
         let rest = move |engine: Rc<Engine>| {
             async move {
-                let shares = engine.store.capabilities().shares;
+                let shares = engine.store.capabilities().lock_modes;
                 let mut checks = try_claims(Trial::new(&engine, name, ttl, note), shares).await;
                 checks.extend(try_ledger(&engine, &probe, &pauses, key).await);
                 checks
@@ -113,9 +113,9 @@ async fn try_marker(
     pauses: &LockName,
 ) -> Result<bool> {
     let Marker { kind, name, key, .. } = marker;
-    request(engine, pauses, || ledger.marks(MarkerKind::Pause, pauses)).await?;
+    request(engine, pauses, || ledger.markers(MarkerKind::Pause, pauses)).await?;
     request(engine, name, || ledger.mark(marker)).await?;
-    let found = request(engine, name, || ledger.marks(*kind, name)).await;
+    let found = request(engine, name, || ledger.markers(*kind, name)).await;
     let remove = || async move {
         match ledger.unmark(*kind, name, key).await {
             Err(error) if error.detail() == Some(&ErrorDetail::MissedNodes) => Ok(false),

@@ -85,7 +85,7 @@ impl Shared {
         }
         if self.events.is_observed() {
             let took = self.clock.now().since(sent);
-            self.events.emit(&Event::Asked { op, name: name.cloned(), took, error: error.cloned() });
+            self.events.emit(&Event::Request { op, name: name.cloned(), took, error: error.cloned() });
         }
     }
 

@@ -184,8 +184,8 @@ impl LeaseInner {
         Claim {
             name: self.name.clone(),
             id: renewal.claim_id,
-            share: self.mode(),
-            reshape: renewal.reshape,
+            lock_mode: self.mode(),
+            mode_sequence: renewal.mode_sequence,
             ..self.terms.claim.clone()
         }
     }
@@ -226,12 +226,12 @@ impl LeaseInner {
     /// Returns the current mode.
     pub(crate) fn mode(&self) -> LockMode {
         let converted = self.extras.get().and_then(|extras| extras.mode_state.get());
-        converted.map_or(self.terms.claim.share, ModeState::mode)
+        converted.map_or(self.terms.claim.lock_mode, ModeState::mode)
     }
 
     /// Returns the state of the lease's conversions.
     pub(crate) fn mode_state(&self) -> &ModeState {
-        self.extras().mode_state.get_or_init(|| ModeState::new(self.terms.claim.share))
+        self.extras().mode_state.get_or_init(|| ModeState::new(self.terms.claim.lock_mode))
     }
 
     /// Sets the mode and, for an upgrade, the new token.

@@ -394,7 +394,7 @@ impl JobSettings {
 
     /// Gives a lock the job's limits, and the rule that only a holder or a cooldown skips a job.
     pub fn apply_to(&self, lock: Lock, client: &Leasehold) -> Lock {
-        let has_cooldown = !self.at_least.is_zero() && client.capabilities().aftermath;
+        let has_cooldown = !self.at_least.is_zero() && client.capabilities().lock_delay;
         let lock = if has_cooldown { lock.at_least(self.at_least_after_death()) } else { lock };
         self.at_most.into_iter().fold(lock.for_job(), Lock::max_hold)
     }

@@ -34,8 +34,8 @@ impl Lease {
         may_block: bool,
     ) -> Option<impl Future<Output = Option<Result<MarkerOutcome>>> + use<>> {
         let claim = &self.shared.terms.claim;
-        let is_plain = claim.turn == QueuePolicy::Now
-            && claim.aftermath == LockDelay::NONE
+        let is_plain = claim.queue_policy == QueuePolicy::Now
+            && claim.lock_delay == LockDelay::NONE
             && !(self.released || self.keeps_on_drop || self.releases_in_background)
             && self.extras.as_ref().is_none_or(|extras| extras.scope_ref.is_none());
         if !is_plain

@@ -109,7 +109,7 @@ pub fn unreachable_run_error(name: &LockName, holder: &Holder) -> Error {
 /// Reports the mistake if an enclosing run holds the lock exclusively.
 pub(crate) async fn report_if_held(client: &Client, name: &LockName) -> Result<()> {
     if let Ok(Some(outer)) = find(client, name).await
-        && outer.entry.share == LockMode::EXCLUSIVE
+        && outer.entry.lock_mode == LockMode::EXCLUSIVE
     {
         let warning =
             client.report_before_work(Mistake::HeldByEnclosingRun, &[("cause", &outer.describe())])?;
@@ -165,7 +165,7 @@ impl OuterLease {
         if !self.is_verified {
             return Err(self.refuse("this program has not inherited its environment variables"));
         }
-        if self.entry.share != LockMode::EXCLUSIVE {
+        if self.entry.lock_mode != LockMode::EXCLUSIVE {
             return Err(self.refuse("it is not exclusive"));
         }
         let ticket =

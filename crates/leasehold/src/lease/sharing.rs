@@ -319,7 +319,12 @@ struct Keys(LockName);
 impl AsyncLedger<Vec<String>> for Keys {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<String>>> {
         Box::pin(async move {
-            Ok(ledger.marks(MarkerKind::Once, &self.0).await?.into_iter().map(|marker| marker.key).collect())
+            Ok(ledger
+                .markers(MarkerKind::Once, &self.0)
+                .await?
+                .into_iter()
+                .map(|marker| marker.key)
+                .collect())
         })
     }
 }

@@ -39,8 +39,10 @@ struct Serialized {
     name: String,
     id: [u8; 16],
     owner: (String, String, u32, String, String),
-    share: (u32, u32),
-    reshape: u32,
+    #[serde(rename = "share")]
+    lock_mode: (u32, u32),
+    #[serde(rename = "reshape")]
+    mode_sequence: u32,
     ttl_ns: u64,
     delay_ns: u64,
     at_least_ns: u64,
@@ -58,7 +60,7 @@ impl LeaseTicket {
         let tenure = Tenure { count: entry.tenure, token, note: entry.note.clone() };
         let id = entry.id;
         let owner = Arc::new(entry.owner.clone());
-        let mode = (entry.share, entry.reshape);
+        let mode = (entry.lock_mode, entry.mode_sequence);
         let claim = claim(name.clone(), id, owner, mode, entry.ttl, entry.note.clone(), false);
         Some(Self { claim, tenure, transferring: false })
     }
@@ -84,19 +86,30 @@ impl LeaseTicket {
     /// Serializes the ticket, to be piped to a process that uses the same version of this crate.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let Claim { name, id, owner, share, reshape, turn: _, ttl, note: _, anchored, aftermath, .. } =
-            &self.claim;
+        let Claim {
+            name,
+            id,
+            owner,
+            lock_mode,
+            mode_sequence,
+            queue_policy: _,
+            ttl,
+            note: _,
+            anchored,
+            lock_delay,
+            ..
+        } = &self.claim;
         let nanos = |duration: Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         let Owner { host, user, pid, program, tag } = Owner::clone(owner);
         let serialized = Serialized {
             name: name.to_string(),
             id: id.to_bytes(),
             owner: (host, user, pid, program, tag),
-            share: (share.take(), share.of()),
-            reshape: *reshape,
+            lock_mode: (lock_mode.take(), lock_mode.of()),
+            mode_sequence: *mode_sequence,
             ttl_ns: nanos(*ttl),
-            delay_ns: nanos(aftermath.delay),
-            at_least_ns: nanos(aftermath.at_least),
+            delay_ns: nanos(lock_delay.delay),
+            at_least_ns: nanos(lock_delay.at_least),
             anchored: *anchored,
             given: self.transferring,
             note: self.tenure.note.text().unwrap_or("").to_owned(),
@@ -116,11 +129,12 @@ impl LeaseTicket {
         let invalid =
             || ConfigError::new("invalid lease ticket: it is malformed or from an incompatible version");
         let serialized: Serialized = serde_json::from_slice(bytes).map_err(|_| invalid())?;
-        let Serialized { name, id, owner, share, reshape, ttl_ns, delay_ns, at_least_ns, .. } = serialized;
+        let Serialized { name, id, owner, lock_mode, mode_sequence, ttl_ns, delay_ns, at_least_ns, .. } =
+            serialized;
         let Serialized { anchored, given: transferring, note, tenure, token, .. } = serialized;
         let (host, user, pid, program, tag) = owner;
         let owner = Arc::new(Owner { host, user, pid, program, tag });
-        let share = LockMode::from_parts(share.0, share.1).map_err(|_| invalid())?;
+        let lock_mode = LockMode::from_parts(lock_mode.0, lock_mode.1).map_err(|_| invalid())?;
         let note = Note::parse(&note).map_err(|_| invalid())?;
         let token = Token::new(token).ok_or_else(invalid)?;
         let name = LockName::parse(&name)?;
@@ -128,8 +142,8 @@ impl LeaseTicket {
         let ttl = Duration::from_nanos(ttl_ns);
         let delay = Duration::from_nanos(delay_ns);
         let at_least = Duration::from_nanos(at_least_ns);
-        let claim = claim(name, id, owner, (share, reshape), ttl, note.clone(), anchored);
-        let claim = Claim { aftermath: LockDelay { delay, at_least }, ..claim };
+        let claim = claim(name, id, owner, (lock_mode, mode_sequence), ttl, note.clone(), anchored);
+        let claim = Claim { lock_delay: LockDelay { delay, at_least }, ..claim };
         Ok(Self { claim, tenure: Tenure { count: tenure, token, note }, transferring })
     }
 }
@@ -188,26 +202,26 @@ fn claim(
     name: LockName,
     id: ClaimId,
     owner: Arc<Owner>,
-    (share, reshape): (LockMode, u32),
+    (lock_mode, mode_sequence): (LockMode, u32),
     ttl: Duration,
     note: Note,
     anchored: bool,
 ) -> Claim {
-    let turn = QueuePolicy::Now;
-    let aftermath = LockDelay::NONE;
+    let queue_policy = QueuePolicy::Now;
+    let lock_delay = LockDelay::NONE;
     let tokens = 1;
     let succeeds = None;
     Claim {
         name,
         id,
         owner,
-        share,
-        reshape,
-        turn,
+        lock_mode,
+        mode_sequence,
+        queue_policy,
         ttl,
         note,
         anchored,
-        aftermath,
+        lock_delay,
         succeeds,
         tokens,
         seen: None,
@@ -246,8 +260,8 @@ mod tests {
             note.clone(),
             true,
         );
-        let aftermath = LockDelay { delay: Duration::from_secs(2), at_least: Duration::from_secs(9) };
-        let claim = Claim { aftermath, ..claim };
+        let lock_delay = LockDelay { delay: Duration::from_secs(2), at_least: Duration::from_secs(9) };
+        let claim = Claim { lock_delay, ..claim };
         let tenure = Tenure { count: 3, token: Token::new(99).unwrap(), note };
         let ticket = LeaseTicket { claim, tenure, transferring: true };
         let back = LeaseTicket::from_bytes(&ticket.to_bytes()).unwrap();

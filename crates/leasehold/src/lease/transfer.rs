@@ -98,7 +98,7 @@ impl Lease {
     /// Fails if the lease is lost, or the store cannot transfer it.
     pub(crate) fn check_transfer(&self) -> Result<()> {
         self.check()?;
-        if !self.client().capabilities().succession {
+        if !self.client().capabilities().transfer {
             return Err(leasehold_core::Unsupported::here("handing a lease to another owner").into());
         }
         Ok(())
@@ -110,9 +110,9 @@ impl LeaseTicket {
     pub(crate) fn into_takeover(self) -> AcquireOptions {
         let Self { claim, tenure, transferring: _ } = self;
         AcquireOptions {
-            mode: claim.share,
+            mode: claim.lock_mode,
             anchored: claim.anchored,
-            lock_delay: claim.aftermath,
+            lock_delay: claim.lock_delay,
             predecessor: Some(claim.id),
             ..AcquireOptions::new(claim.name, claim.ttl, tenure.note)
         }

@@ -14,7 +14,7 @@ impl Lease {
     /// Returns the lock mode: [`LockMode::EXCLUSIVE`], a read mode, or a number of permits.
     /// [`upgrade`](Self::upgrade) and [`downgrade`](Self::downgrade) change it.
     #[must_use]
-    pub fn share(&self) -> LockMode {
+    pub fn lock_mode(&self) -> LockMode {
         self.shared().mode()
     }
 

@@ -235,7 +235,7 @@ struct List(MarkerKind, LockName);
 
 impl AsyncLedger<Vec<Marker>> for List {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<Marker>>> {
-        Box::pin(async move { ledger.marks(self.0, &self.1).await })
+        Box::pin(async move { ledger.markers(self.0, &self.1).await })
     }
 }
 
@@ -244,7 +244,7 @@ struct ListKey(LockName, String);
 
 impl AsyncLedger<Vec<Marker>> for ListKey {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Vec<Marker>>> {
-        Box::pin(async move { ledger.marks_with_key(MarkerKind::Once, &self.0, &self.1).await })
+        Box::pin(async move { ledger.markers_with_key(MarkerKind::Once, &self.0, &self.1).await })
     }
 }
 
@@ -289,7 +289,7 @@ impl AsyncLedger<bool> for RemoveOwn {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move {
             let Marker { kind, name, key, text, .. } = &self.0;
-            let markers = ledger.marks_with_key(*kind, name, key).await?;
+            let markers = ledger.markers_with_key(*kind, name, key).await?;
             // A repeated request has the start marker of its first attempt, which names another time.
             let is_own = |marker: &Marker| marker.text == *text || is_start_of(marker, token_of(&self.0));
             let is_found = markers.iter().any(is_own);

@@ -36,14 +36,13 @@ pub enum Event {
         remaining: Duration,
     },
     /// A lease was upgraded or downgraded.
-    #[doc(alias = "converted")]
-    Reshaped {
+    Converted {
         /// The lock.
         name: LockName,
         /// The current fencing token. An upgrade issues a new one.
         token: Token,
         /// The new lock mode.
-        share: LockMode,
+        lock_mode: LockMode,
     },
     /// An acquire failed because the lock was busy, the wait timed out, or the store failed. Not reported for
     /// a cancelled acquire.
@@ -158,8 +157,7 @@ pub enum Event {
         options: Vec<&'static str>,
     },
     /// A store request completed.
-    #[doc(alias = "request")]
-    Asked {
+    Request {
         /// The operation.
         op: Op,
         /// The lock, if the request concerned one.

@@ -15,10 +15,10 @@ pub(crate) const TARGET: &str = "leasehold::event";
 /// Returns whether the level at which [`trace`] logs this event is enabled. Does not call any subscriber.
 pub(crate) fn may_be_traced(event: &Event) -> bool {
     let level = match event {
-        Event::Renewed { .. } | Event::Asked { .. } => Level::TRACE,
+        Event::Renewed { .. } | Event::Request { .. } => Level::TRACE,
         Event::Waiting { .. }
         | Event::Acquired { .. }
-        | Event::Reshaped { .. }
+        | Event::Converted { .. }
         | Event::NotAcquired { .. }
         | Event::Released { .. } => Level::DEBUG,
         Event::Lost { .. } | Event::Deadlock { .. } => Level::ERROR,
@@ -37,8 +37,8 @@ pub(crate) fn trace(event: &Event) {
         Event::Acquired { name, token, waited, .. } => {
             tracing::debug!(target: TARGET, %name, %token, waited_ms = ms(waited), "acquired");
         }
-        Event::Reshaped { name, token, share } => {
-            tracing::debug!(target: TARGET, %name, %token, %share, "lock mode changed")
+        Event::Converted { name, token, lock_mode } => {
+            tracing::debug!(target: TARGET, %name, %token, share = %lock_mode, "lock mode changed")
         }
         Event::NotAcquired { name, waited, error } => {
             tracing::debug!(target: TARGET, %name, %error, waited_ms = ms(waited), "not acquired");
@@ -95,7 +95,7 @@ pub(crate) fn trace(event: &Event) {
             target: TARGET, %name, options = options.join(", "),
             "{}", Mistake::ReentrantOptions.text(&[])
         ),
-        Event::Asked { op, name, took, error } => {
+        Event::Request { op, name, took, error } => {
             let name = name.as_ref().map(LockName::as_str);
             let error = error.as_ref().map(Error::to_string);
             tracing::trace!(target: TARGET, %op, name, took_us = micros(took), error, "store request");

@@ -134,7 +134,7 @@ impl Observer for Metrics {
         match event {
             Event::Waiting { .. }
             | Event::AwaitingTakeover { .. }
-            | Event::Reshaped { .. }
+            | Event::Converted { .. }
             | Event::OptionsIgnored { .. } => {}
             Event::WaitsForItself { name, .. } => {
                 self.count("leasehold_stuck_total", name, [("kind", "itself")]);
@@ -166,7 +166,7 @@ impl Observer for Metrics {
             Event::ReleaseFailed { name, .. } => {
                 self.count("leasehold_release_total", name, [("outcome", "unanswered")]);
             }
-            Event::Asked { op, name, took, error } => {
+            Event::Request { op, name, took, error } => {
                 let outcome = match error {
                     None => "done",
                     Some(error) if unknown(error) => "unknown",

@@ -178,7 +178,7 @@ pub(super) async fn doctor(call: Call) -> Json<Checks> {
     let (at, checks) = call.app.monitor.health.checkup().await;
     let checks = checks.iter().map(|check| CheckResult {
         name: check.name,
-        health: check.health.word(),
+        health: check.health.as_str(),
         says: check.says.clone(),
         fix: check.fix.clone(),
         code: check.code.map(ErrorCode::from),

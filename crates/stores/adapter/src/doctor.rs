@@ -13,7 +13,7 @@ use crate::error::{Failure, Result};
 use crate::schema::{self, lock::Lock};
 use crate::state::{Client, Version};
 
-pub(crate) async fn greet<B: Backend>(client: &Client<B>) -> Result<String> {
+pub(crate) async fn describe<B: Backend>(client: &Client<B>) -> Result<String> {
     let describe = |connection: Arc<B::Connection>| async move { connection.describe().await };
     Ok(client.link.read(Lane::Ordinary, describe).await?.value)
 }

@@ -19,7 +19,7 @@ use crate::state::{Client, Loaded, Step};
 const SPARE_BYTES: usize = 1024;
 
 fn key(kind: MarkerKind, name: &LockName) -> Key {
-    Key { kind: Kind::Markers, name: format!("{}/{name}", kind.word()) }
+    Key { kind: Kind::Markers, name: format!("{}/{name}", kind.as_str()) }
 }
 
 /// Returns the unexpired markers, and the number of the others.
@@ -28,7 +28,7 @@ fn load<V>(key: &Key, loaded: &Loaded<V>) -> Result<(Vec<StoredMarker>, usize)> 
     let stored = markers.len();
     if let Some(now) = loaded.reading() {
         // The marker of finished work blocks only that work, so it may outlast any error.
-        let is_once = key.name.split('/').next() == Some(MarkerKind::Once.word());
+        let is_once = key.name.split('/').next() == Some(MarkerKind::Once.as_str());
         let limit = if is_once { Duration::MAX } else { MAX_LAG };
         markers.iter_mut().for_each(|marker| marker.prolong(now, limit));
     }
@@ -81,7 +81,7 @@ pub(crate) async fn make_room<B: Backend>(client: &Client<B>, wanted: &[Marker])
     Ok(())
 }
 
-pub(crate) async fn marks<B: Backend>(
+pub(crate) async fn markers<B: Backend>(
     client: &Client<B>,
     kind: MarkerKind,
     name: &LockName,

@@ -82,7 +82,7 @@ async fn change<B: Backend, T>(
         let (result, effect) = apply(&mut view);
         let is_forced = matches!(effect, Effect::Withdraw | Effect::Force);
         // It errs late, which would lengthen a cooldown and understate the time left of a repeated grant.
-        if loaded.source == Source::Guess && (view.queue.shut.is_some() || op == Op::Claim && is_forced) {
+        if loaded.source == Source::Guess && (view.queue.cooldown.is_some() || op == Op::Claim && is_forced) {
             return Ok(Step::Read);
         }
         let renewed = view.renewal().filter(|new| is_observed && Some(*new) != renewal);
@@ -162,7 +162,7 @@ pub(crate) async fn claim<B: Backend>(
     kind: ClaimKind,
 ) -> Result<ClaimStatus> {
     let may_be_refresh =
-        client.link.profile.has_refresh && claim.turn != QueuePolicy::Now && kind != ClaimKind::Woken;
+        client.link.profile.has_refresh && claim.queue_policy != QueuePolicy::Now && kind != ClaimKind::Woken;
     if may_be_refresh && let Some(status) = refresh_out_of_turn(client, claim, kind).await? {
         return Ok(status);
     }
@@ -231,8 +231,13 @@ fn apply_claim<B: Backend>(
     let state = match client.link.profile.timing {
         Timing::StoreClock => kind.submit(&mut view.queue, view.at, claim, &mut view.counter, None),
         Timing::Observed | Timing::CoarseClock => {
-            let attempt =
-                Claim { turn: QueuePolicy::Now, tokens: 1, seen: None, not_after: None, ..claim.clone() };
+            let attempt = Claim {
+                queue_policy: QueuePolicy::Now,
+                tokens: 1,
+                seen: None,
+                not_after: None,
+                ..claim.clone()
+            };
             view.queue.claim(view.at, &attempt, &mut view.counter, None)
         }
     };

@@ -57,7 +57,7 @@ impl<B: Backend> Adapter<B> {
 impl<B: Backend> Store for Adapter<B> {
     fn capabilities(&self) -> Capabilities {
         let profile = &self.client().link.profile;
-        let (fencing, minting, shares, queueing) = match profile.timing {
+        let (fencing, token_source, lock_modes, queueing) = match profile.timing {
             Timing::StoreClock => {
                 (Fencing::BestEffort, TokenSource::Counter, LockModeSupport::Any, Queueing::OnRequest)
             }
@@ -67,16 +67,16 @@ impl<B: Backend> Store for Adapter<B> {
         };
         Capabilities {
             fencing,
-            minting,
-            shares,
+            token_source,
+            lock_modes,
             queueing,
             expiry: Expiry::PerClaim,
             wake: profile.wake,
-            closing: true,
-            together: false,
-            reshaping: shares == LockModeSupport::Any,
-            succession: true,
-            aftermath: true,
+            cooldown: true,
+            atomic_batch: false,
+            conversion: lock_modes == LockModeSupport::Any,
+            transfer: true,
+            lock_delay: true,
             reach: Reach::Fleet,
             ttl: Duration::from_millis(100)..=Duration::from_secs(24 * 60 * 60),
         }
@@ -139,7 +139,7 @@ impl<B: Backend> Store for Adapter<B> {
         page.map(|(names, next)| (names, next.map(Cursor::new))).map_err(self.client().error(Op::List, None))
     }
 
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
+    async fn liveness_handle(&self) -> Result<Option<LivenessHandle>> {
         Ok(None)
     }
 
@@ -182,8 +182,8 @@ impl<B: Backend> Ledger for Adapter<B> {
         ledger::make_room(self.client(), markers).await.map_err(self.ledger_error(name))
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        ledger::marks(self.client(), kind, name).await.map_err(self.ledger_error(Some(name)))
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+        ledger::markers(self.client(), kind, name).await.map_err(self.ledger_error(Some(name)))
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
@@ -243,8 +243,8 @@ impl<B: Backend> Sweeper for Adapter<B> {
 
 #[async_trait]
 impl<B: Backend> Doctor for Adapter<B> {
-    async fn greet(&self) -> Result<String> {
-        doctor::greet(self.client()).await.map_err(self.client().error(Op::Check, None))
+    async fn describe(&self) -> Result<String> {
+        doctor::describe(self.client()).await.map_err(self.client().error(Op::Check, None))
     }
 
     async fn ping(&self) -> Result<Option<ServerTime>> {
@@ -257,7 +257,7 @@ impl<B: Backend> Doctor for Adapter<B> {
         checks
     }
 
-    async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {
+    async fn baseline(&self, name: &LockName) -> Result<Option<&'static str>> {
         doctor::create_and_delete(self.client(), name)
             .await
             .map_err(self.client().error(Op::Check, Some(name)))?;

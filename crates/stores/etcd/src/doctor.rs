@@ -16,7 +16,7 @@ use crate::state::Context;
 const BASELINE_TTL: Duration = Duration::from_secs(10);
 
 /// Describes the servers in one line.
-pub(crate) async fn greet(cx: &Context) -> Result<String> {
+pub(crate) async fn describe(cx: &Context) -> Result<String> {
     let to_error = cx.error_for(Op::Check, None);
     let settings = &cx.settings;
     // This finds a member that responds, as a lock's request does. `checkup` reports on the others.

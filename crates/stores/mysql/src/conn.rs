@@ -314,11 +314,11 @@ impl Connection for MySqlLink {
         Err(if may_have_committed { failure.with_recovery(Recovery::Away).unknown() } else { failure })
     }
 
-    async fn close_in_order(self) {
+    async fn close_gracefully(self) {
         drop(sqlx::Connection::close(self.conn).await);
     }
 
-    fn server(&self) -> &str {
+    fn server_identity(&self) -> &str {
         &self.server
     }
 
@@ -327,14 +327,14 @@ impl Connection for MySqlLink {
         false
     }
 
-    fn lock_name(&self, name: &str) -> String {
+    fn native_lock_name(&self, name: &str) -> String {
         // Lock names have at most 64 characters. MySQL 9.6 has no SHA1(), so the client computes it.
         sha1_smol::Sha1::from(name).digest().to_string()
     }
 
-    fn build_lock_name(&self, tables: &str) -> String {
+    fn schema_lock_name(&self, tables: &str) -> String {
         // Named locks are server-wide, so include the database name.
-        self.lock_name(&format!("{}.{tables}", self.database))
+        self.native_lock_name(&format!("{}.{tables}", self.database))
     }
 }
 

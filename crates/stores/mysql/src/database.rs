@@ -77,11 +77,11 @@ impl Database for MySql {
         self.connector.survey();
     }
 
-    fn tables(&self) -> &str {
+    fn table_prefix(&self) -> &str {
         TABLES
     }
 
-    fn shedlock(&self) -> Option<String> {
+    fn shedlock_table(&self) -> Option<String> {
         self.connector.settings.shedlock.then(|| "shedlock".to_owned())
     }
 
@@ -103,11 +103,11 @@ impl Database for MySql {
         self.connector.log_in().await
     }
 
-    async fn hear(&self, _listener_id: &str, _callback: ListenCallback<'_>) -> Result<()> {
+    async fn listen_dedicated(&self, _listener_id: &str, _callback: ListenCallback<'_>) -> Result<()> {
         Err(Failure::new(StoreErrorKind::Unavailable, "MySQL has no notifications: its waiters poll"))
     }
 
-    async fn greet(&self, connection: &mut MySqlLink) -> Result<String> {
+    async fn describe(&self, connection: &mut MySqlLink) -> Result<String> {
         doctor::describe(&self.connector.settings, connection).await
     }
 

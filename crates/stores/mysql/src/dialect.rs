@@ -68,36 +68,36 @@ pub(crate) const DIALECT: Dialect = Dialect {
         "START TRANSACTION",
     ],
     // On an existing row the update changes nothing and is not logged, but it locks the row.
-    make: "INSERT INTO {t}name (name, version, last_token, used) VALUES [[(?, {now}, 0, {now})|, ]]
+    insert_lock_rows: "INSERT INTO {t}name (name, version, last_token, used) VALUES [[(?, {now}, 0, {now})|, ]]
            ON DUPLICATE KEY UPDATE name = VALUES(name)",
-    make_free: "INSERT IGNORE INTO {t}name (name, version, last_token, used)
+    insert_lock_rows_no_wait: "INSERT IGNORE INTO {t}name (name, version, last_token, used)
                 SELECT o.name, {now}, 0, {now} FROM ([[SELECT ? AS name| UNION ALL ]]) o
                 WHERE NOT EXISTS (SELECT 1 FROM {t}name n WHERE n.name = o.name)",
     // MySQL 8.0.1 and MariaDB 10.6 added SKIP LOCKED. Older versions wait for the lock.
-    free: "/*!80001 SKIP LOCKED */ /*M!100600 SKIP LOCKED */",
-    lightly: &["SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "START TRANSACTION"],
+    skip_locked: "/*!80001 SKIP LOCKED */ /*M!100600 SKIP LOCKED */",
+    begin_non_durable: &["SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "START TRANSACTION"],
     commit: &[COMMIT, "SET SESSION wait_timeout = DEFAULT"],
-    moved: "ON DUPLICATE KEY UPDATE version = VALUES(version), last_token = VALUES(last_token), used = VALUES(used)",
-    later: "ON DUPLICATE KEY UPDATE until_at = GREATEST(until_at, VALUES(until_at))",
-    anew: "ON DUPLICATE KEY UPDATE made_by = VALUES(made_by), body = VALUES(body), made = VALUES(made), \
+    upsert_lock_row: "ON DUPLICATE KEY UPDATE version = VALUES(version), last_token = VALUES(last_token), used = VALUES(used)",
+    upsert_tombstone: "ON DUPLICATE KEY UPDATE until_at = GREATEST(until_at, VALUES(until_at))",
+    upsert_marker: "ON DUPLICATE KEY UPDATE made_by = VALUES(made_by), body = VALUES(body), made = VALUES(made), \
            until_at = VALUES(until_at)",
-    number: "SELECT LAST_INSERT_ID()",
-    say: None,
-    bare: (&["DO GET_LOCK(?, 0)", "DO RELEASE_LOCK(?)"], "GET_LOCK and RELEASE_LOCK"),
+    select_last_id: "SELECT LAST_INSERT_ID()",
+    notify_on_commit: None,
+    baseline: (&["DO GET_LOCK(?, 0)", "DO RELEASE_LOCK(?)"], "GET_LOCK and RELEASE_LOCK"),
     // Changing a table waits for the transactions that use it.
-    build: &["DO GET_LOCK(?, 10)", "SET SESSION lock_wait_timeout = 5"],
-    built: &["SET SESSION lock_wait_timeout = 1", "DO RELEASE_LOCK(?)"],
+    lock_schema: &["DO GET_LOCK(?, 10)", "SET SESSION lock_wait_timeout = 5"],
+    unlock_schema: &["SET SESSION lock_wait_timeout = 1", "DO RELEASE_LOCK(?)"],
     shedlock: ShedlockSql {
-        take: &["INSERT INTO {shedlock} (name, lock_until, locked_at, locked_by)
+        lock_row: &["INSERT INTO {shedlock} (name, lock_until, locked_at, locked_by)
                  VALUES (?, '2000-01-01', '2000-01-01', '') ON DUPLICATE KEY UPDATE locked_by = locked_by"],
-        look: "SELECT CAST(name AS BINARY), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', lock_until),
+        select_row: "SELECT CAST(name AS BINARY), TIMESTAMPDIFF(MICROSECOND, '1970-01-01', lock_until),
                       TIMESTAMPDIFF(MICROSECOND, '1970-01-01', locked_at), CAST(LEFT(locked_by, 1024) AS BINARY)
                FROM {shedlock} WHERE name = ? LIMIT 1",
-        write:
+        update_row:
             "UPDATE {shedlock} SET name = ?, lock_until = TIMESTAMP('1970-01-01') + INTERVAL ? MICROSECOND,
                        locked_at = TIMESTAMP('1970-01-01') + INTERVAL ? MICROSECOND, locked_by = ?
                 WHERE name = ?",
     },
-    schema: &[Migration { sql: include_str!("schema.sql"), compatible: 1 }],
+    migrations: &[Migration { sql: include_str!("schema.sql"), oldest_compatible: 1 }],
     grants: include_str!("grants.sql"),
 };

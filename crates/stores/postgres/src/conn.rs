@@ -350,7 +350,7 @@ impl Connection for PostgresLink {
         rows
     }
 
-    fn share(&self) -> Option<Self> {
+    fn clone_handle(&self) -> Option<Self> {
         Some(Self {
             client: self.client.clone(),
             task: None,
@@ -373,11 +373,11 @@ impl Connection for PostgresLink {
         self.take_payloads().map(Some)
     }
 
-    async fn close_in_order(mut self) {
+    async fn close_gracefully(mut self) {
         self.close_in_order_on_drop();
     }
 
-    fn server(&self) -> &str {
+    fn server_identity(&self) -> &str {
         &self.server
     }
 

@@ -80,15 +80,15 @@ impl Database for Postgres {
         self.connector.survey();
     }
 
-    fn tables(&self) -> &str {
+    fn table_prefix(&self) -> &str {
         &self.connector.settings.tables
     }
 
-    fn shedlock(&self) -> Option<String> {
+    fn shedlock_table(&self) -> Option<String> {
         self.connector.settings.shedlock.clone()
     }
 
-    fn create_schema(&self) -> Option<String> {
+    fn create_schema_sql(&self) -> Option<String> {
         self.connector.settings.create_schema.clone()
     }
 
@@ -105,18 +105,18 @@ impl Database for Postgres {
         self.connector.log_in().await
     }
 
-    async fn hear(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()> {
+    async fn listen_dedicated(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()> {
         watch::listen(&self.connector, &format!("{CHANNEL}{listener_id}"), callback).await
     }
 
-    async fn greet(&self, conn: &mut PostgresLink) -> Result<String> {
+    async fn describe(&self, conn: &mut PostgresLink) -> Result<String> {
         doctor::describe(conn).await
     }
 
     async fn checkup(&self, conn: &mut PostgresLink) -> Vec<Check> {
         let mut checks = doctor::checkup(conn, &self.connector.settings).await;
         checks.extend(match self.connector.check_hosts().await {
-            None => doctor::lone_subscriber(conn, self.tables()).await,
+            None => doctor::lone_subscriber(conn, self.table_prefix()).await,
             several => several,
         });
         checks

@@ -69,35 +69,35 @@ pub(crate) const DIALECT: Dialect = Dialect {
             durable!()
         ),
     ],
-    lightly: &["BEGIN ISOLATION LEVEL READ COMMITTED", RELAXED_COMMIT],
-    make: INSERT_LOCKS,
+    begin_non_durable: &["BEGIN ISOLATION LEVEL READ COMMITTED", RELAXED_COMMIT],
+    insert_lock_rows: INSERT_LOCKS,
     // `DO NOTHING` does not wait for a lock on an existing row.
-    make_free: INSERT_LOCKS,
-    free: "SKIP LOCKED",
+    insert_lock_rows_no_wait: INSERT_LOCKS,
+    skip_locked: "SKIP LOCKED",
     commit: &["COMMIT"],
-    moved: "ON CONFLICT (name) DO UPDATE
+    upsert_lock_row: "ON CONFLICT (name) DO UPDATE
             SET version = excluded.version, last_token = excluded.last_token, used = excluded.used",
-    later: "ON CONFLICT (id, name) DO UPDATE SET until_at = greatest({t}ended.until_at, excluded.until_at)",
-    anew: "ON CONFLICT (kind, name, mark_key) DO UPDATE
+    upsert_tombstone: "ON CONFLICT (id, name) DO UPDATE SET until_at = greatest({t}ended.until_at, excluded.until_at)",
+    upsert_marker: "ON CONFLICT (kind, name, mark_key) DO UPDATE
            SET made_by = excluded.made_by, body = excluded.body, made = excluded.made, until_at = excluded.until_at",
     // Not lastval(), which needs a privilege on the sequence. Record inserts are serialized, so the highest
     // id is ours.
-    number: "SELECT max(id) FROM {t}record",
-    say: Some("SELECT pg_notify('leasehold_' || ?, ?)::text"),
-    bare: (
+    select_last_id: "SELECT max(id) FROM {t}record",
+    notify_on_commit: Some("SELECT pg_notify('leasehold_' || ?, ?)::text"),
+    baseline: (
         &["SELECT pg_advisory_lock(hashtext(?))::text", "SELECT pg_advisory_unlock(hashtext(?))::int::bigint"],
         "pg_advisory_lock and pg_advisory_unlock",
     ),
-    build: &["BEGIN ISOLATION LEVEL READ COMMITTED", LOCK_SCHEMA],
-    built: &["COMMIT"],
+    lock_schema: &["BEGIN ISOLATION LEVEL READ COMMITTED", LOCK_SCHEMA],
+    unlock_schema: &["COMMIT"],
     shedlock: ShedlockSql {
-        take: &[
+        lock_row: &[
             "INSERT INTO {shedlock} (name, lock_until, locked_at, locked_by)
              VALUES (?, timestamp '2000-01-01', timestamp '2000-01-01', '') ON CONFLICT (name) DO NOTHING",
             "SELECT 1 FROM {shedlock} WHERE name = ? FOR UPDATE",
         ],
         // The limits make a number of 'infinity'. The second offset finds a zone that is at UTC only in winter.
-        look: "SELECT name::text,
+        select_row: "SELECT name::text,
                       (least(greatest(extract(epoch FROM lock_until), 0), 1e10) * 1000000)::bigint,
                       (least(greatest(extract(epoch FROM locked_at), 0), 1e10) * 1000000)::bigint,
                       substr(locked_by::text, 1, 1024),
@@ -106,10 +106,10 @@ pub(crate) const DIALECT: Dialect = Dialect {
                                  OR extract(timezone FROM now() + interval '6 months') <> 0)
                            THEN current_setting('TimeZone') ELSE '' END
                FROM {shedlock} WHERE name = ? LIMIT 1",
-        write: "UPDATE {shedlock} SET name = ?, lock_until = timestamp '1970-01-01' + ? * interval '1 microsecond',
+        update_row: "UPDATE {shedlock} SET name = ?, lock_until = timestamp '1970-01-01' + ? * interval '1 microsecond',
                        locked_at = timestamp '1970-01-01' + ? * interval '1 microsecond', locked_by = ?
                 WHERE name = ?",
     },
-    schema: &[Migration { sql: include_str!("schema.sql"), compatible: 1 }],
+    migrations: &[Migration { sql: include_str!("schema.sql"), oldest_compatible: 1 }],
     grants: include_str!("grants.sql"),
 };

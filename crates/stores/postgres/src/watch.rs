@@ -31,7 +31,7 @@ pub(crate) async fn listen(
     let mut payloads = conn.take_payloads()?;
     callback(None);
     loop {
-        if connector.hosts.as_ref().is_some_and(|hosts| hosts.is_outdated(conn.server())) {
+        if connector.hosts.as_ref().is_some_and(|hosts| hosts.is_outdated(conn.server_identity())) {
             return Err(Failure::disconnected("the listener's server is no longer the primary"));
         }
         match timeout(MAX_QUIET, payloads.recv()).await {

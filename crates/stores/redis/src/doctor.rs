@@ -29,7 +29,7 @@ const PROBE_TTL: &str = "10000";
 const NOT_REPORTED: &str = "cannot check: INFO or CONFIG is disabled, restricted or denied to this user";
 
 impl Context {
-    pub(crate) async fn greet(&self) -> Result<String> {
+    pub(crate) async fn describe(&self) -> Result<String> {
         let nodes = self.router.all().await.map_err(self.error_for(Op::Check, None))?;
         let probes = try_join_all(nodes.iter().map(|node| probe_role(node))).await;
         let (roles, addrs): (Vec<_>, Vec<_>) =
@@ -108,7 +108,7 @@ impl Context {
         checks
     }
 
-    pub(crate) async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {
+    pub(crate) async fn baseline(&self, name: &LockName) -> Result<Option<&'static str>> {
         // A string under a lock's name would break Redisson's scripts.
         if self.is_redisson() {
             return Ok(None);

@@ -37,7 +37,7 @@ pub fn names(input: &[u8]) {
 
 fn keys_of(keys: &Keys) -> Vec<String> {
     let markers =
-        [MarkerKind::Once, MarkerKind::Overdue, MarkerKind::Pause].map(|kind| keys.markers(kind.word()));
+        [MarkerKind::Once, MarkerKind::Overdue, MarkerKind::Pause].map(|kind| keys.markers(kind.as_str()));
     let own = [keys.tombstone(ClaimId::from_bytes([7; 16])), keys.proposal_counter(), keys.witness()];
     keys.queue_keys().into_iter().chain(own).chain(markers).collect()
 }
@@ -68,7 +68,7 @@ pub fn answers(input: &[u8]) {
 
 fn check_state(name: &LockName, lock_state: &LockState, reply: &Value) {
     let snapshot = lock_state.snapshot(name);
-    assert!(lock_state.queue.members.is_sorted_by_key(|entry| entry.place));
+    assert!(lock_state.queue.members.is_sorted_by_key(|entry| entry.position));
     assert!(snapshot.holders.iter().chain(&snapshot.waiters).all(|entry| entry.age < Duration::MAX));
     let Value::Array(parts) = reply else { return };
     let Some(Value::BulkString(current)) = parts.get(2) else { return };
@@ -86,13 +86,13 @@ fn claim(name: LockName) -> Claim {
         name,
         id: ClaimId::from_bytes([7; 16]),
         owner: Arc::default(),
-        share: LockMode::EXCLUSIVE,
-        reshape: 0,
-        turn: QueuePolicy::Any,
+        lock_mode: LockMode::EXCLUSIVE,
+        mode_sequence: 0,
+        queue_policy: QueuePolicy::Any,
         ttl: Duration::from_secs(30),
         note: Note::NONE,
         anchored: false,
-        aftermath: LockDelay::NONE,
+        lock_delay: LockDelay::NONE,
         succeeds: None,
         tokens: 1,
         seen: None,

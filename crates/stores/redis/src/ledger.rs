@@ -40,7 +40,7 @@ impl Context {
 
     pub(crate) async fn mark(&self, mark: &Marker) -> Result<MarkerOutcome> {
         let Marker { kind, name, key, .. } = mark;
-        let markers = self.keys(name)?.markers(kind.word());
+        let markers = self.keys(name)?.markers(kind.as_str());
         let to_error = self.marker_error(name, &markers);
         let args = marker_args(mark);
         let request = async {
@@ -53,8 +53,8 @@ impl Context {
         existing.map(outcome_of).map_err(to_error)
     }
 
-    pub(crate) async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        let markers = self.keys(name)?.markers(kind.word());
+    pub(crate) async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+        let markers = self.keys(name)?.markers(kind.as_str());
         let found = async {
             let mut reply =
                 Reply::new(self.router.run(&READ_MARKERS, slice::from_ref(&markers), &[]).await?)?;
@@ -69,13 +69,13 @@ impl Context {
         found.await.map_err(self.marker_error(name, &markers))
     }
 
-    pub(crate) async fn marks_with_key(
+    pub(crate) async fn markers_with_key(
         &self,
         kind: MarkerKind,
         name: &LockName,
         key: &str,
     ) -> Result<Vec<Marker>> {
-        let markers = self.keys(name)?.markers(kind.word());
+        let markers = self.keys(name)?.markers(kind.as_str());
         let found = async {
             let value =
                 self.router.run(&READ_MARKER, slice::from_ref(&markers), &[key.as_bytes().to_vec()]).await?;
@@ -85,7 +85,7 @@ impl Context {
     }
 
     pub(crate) async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
-        let markers = self.keys(name)?.markers(kind.word());
+        let markers = self.keys(name)?.markers(kind.as_str());
         // Check and remove in one script. Otherwise a marker set in between would be removed without being
         // reported.
         let removed = async {

@@ -196,30 +196,31 @@ fn common(nodes: &[Arc<dyn Store>], longest_ttl: Duration) -> Result<Capabilitie
     let mut capabilities = Capabilities {
         fencing: Fencing::Strong,
         // The quorum issues one token per grant and does not itself accept proposed tokens.
-        minting: TokenSource::Revision,
-        shares: LockModeSupport::Exclusive,
+        token_source: TokenSource::Revision,
+        lock_modes: LockModeSupport::Exclusive,
         queueing: Queueing::Never,
         expiry: Expiry::PerClaim,
         wake: Wake::Poll,
-        closing: true,
-        together: false,
-        reshaping: false,
-        succession: false,
-        aftermath: true,
+        cooldown: true,
+        atomic_batch: false,
+        conversion: false,
+        transfer: false,
+        lock_delay: true,
         reach: Reach::Fleet,
         ttl: Duration::ZERO..=longest_ttl,
     };
     for node in nodes {
-        let Capabilities { fencing, minting, closing, aftermath, reach, ttl, .. } = node.capabilities();
-        if minting != TokenSource::Counter {
+        let Capabilities { fencing, token_source, cooldown, lock_delay, reach, ttl, .. } =
+            node.capabilities();
+        if token_source != TokenSource::Counter {
             let message = format!("{node} does not accept proposed tokens, so it cannot be a quorum node");
             return Err(ConfigError::new(message).into());
         }
         if fencing == Fencing::BestEffort {
             capabilities.fencing = Fencing::BestEffort;
         }
-        capabilities.closing &= closing;
-        capabilities.aftermath &= aftermath;
+        capabilities.cooldown &= cooldown;
+        capabilities.lock_delay &= lock_delay;
         capabilities.reach = capabilities.reach.min(reach);
         capabilities.ttl =
             *capabilities.ttl.start().max(ttl.start())..=*capabilities.ttl.end().min(ttl.end());
@@ -406,7 +407,7 @@ impl Store for Quorum {
         self.scan_step(prefix, from).await
     }
 
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
+    async fn liveness_handle(&self) -> Result<Option<LivenessHandle>> {
         Ok(None)
     }
 

@@ -66,9 +66,9 @@ impl LockState {
             index.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
 
         let cooldown = index.get("s").and_then(|text| parse_cooldown(text, now));
-        let shut =
+        let cooldown =
             cooldown.filter(|cooldown| current == OCCUPIED || cooldown.note.text() != Some(KEY_BOUND_NOTE));
-        let mut queue = Queue { shut, ..Queue::default() };
+        let mut queue = Queue { cooldown, ..Queue::default() };
         let mut foreign = None;
         // Redis keeps a key through the millisecond in which it expires.
         let left = u64::try_from(left).ok().map(|left| (left + 1).saturating_mul(1000));
@@ -86,7 +86,7 @@ impl LockState {
         }
         let placeholder_lost =
             current != OCCUPIED && queue.members.iter().skip(first).any(|entry| entry.until > at.boot);
-        queue.members.sort_by_key(|entry| entry.place);
+        queue.members.sort_by_key(|entry| entry.position);
         // The state machine accounts for entries that have expired but have not been removed yet.
         let snapshot = queue.snapshot(at, name);
         let cooldown_until = snapshot.closed.map(|cooldown| at.boot.after(cooldown.left));
@@ -112,8 +112,8 @@ impl LockState {
     pub(crate) fn cursor(&self) -> Cursor {
         let mut hasher = DefaultHasher::new();
         let unexpired = self.queue.members.iter().filter(|entry| entry.until > self.at.boot);
-        for QueueEntry { id, share, wanted, held, .. } in unexpired {
-            (id, share, wanted, held.is_some()).hash(&mut hasher);
+        for QueueEntry { id, lock_mode, upgrade_to, held, .. } in unexpired {
+            (id, lock_mode, upgrade_to, held.is_some()).hash(&mut hasher);
         }
         self.cooldown_until.hash(&mut hasher);
         self.foreign.as_ref().map(|(value, _)| value).hash(&mut hasher);
@@ -154,12 +154,12 @@ fn parse_plain_lease(value: &str, now: u64, left: u64) -> Option<QueueEntry> {
     let mut parts = value.splitn(11, '|');
     let id = parse_id(parts.next()?)?;
     let mut number = || parts.next()?.parse::<u64>().ok();
-    let place = number()?;
+    let position = number()?;
     let first = number()?;
     let run = number()?;
     let ttl = number()?;
     let since = number()?;
-    let reshape = number()?;
+    let mode_sequence = number()?;
     let owner = owner::parse_owner(parts.next()?);
     let token = parts.next()?.parse().ok()?;
     let tenure = parts.next()?.parse().ok()?;
@@ -169,28 +169,28 @@ fn parse_plain_lease(value: &str, now: u64, left: u64) -> Option<QueueEntry> {
     Some(QueueEntry {
         id,
         owner,
-        share: LockMode::EXCLUSIVE,
-        wanted: None,
-        reshape: u32::try_from(reshape).ok()?,
-        turn: QueuePolicy::Any,
+        lock_mode: LockMode::EXCLUSIVE,
+        upgrade_to: None,
+        mode_sequence: u32::try_from(mode_sequence).ok()?,
+        queue_policy: QueuePolicy::Any,
         ttl,
-        aftermath: LockDelay::NONE,
+        lock_delay: LockDelay::NONE,
         note,
-        place,
+        position,
         since: boot(since),
         until,
         renewed: renewed(boot(since), until, ttl),
         held: Some(Held {
             token: Token::new(token)?,
             first: Token::new(first)?,
-            run: u32::try_from(run).ok()?,
+            tokens: u32::try_from(run).ok()?,
             since: boot(since),
             // Renewals only extend the key's TTL, so they cannot be counted.
             renewals: 0,
             tenure,
         }),
         anchored: false,
-        life: None,
+        liveness_id: None,
     })
 }
 
@@ -231,7 +231,7 @@ fn parse_holder(
     entry.held = Some(Held {
         token: Token::new(token)?,
         first: Token::new(first)?,
-        run: u32::try_from(run).ok()?,
+        tokens: u32::try_from(run).ok()?,
         since: entry.since,
         renewals: u32::try_from(renewals).unwrap_or(u32::MAX),
         tenure: u32::try_from(tenure).ok()?,
@@ -242,7 +242,7 @@ fn parse_holder(
 /// Parses a queue entry: id, turn, share, wanted share, ttl, delay, at_least, reshape, since.
 fn parse_entry(
     text: &str,
-    place: u64,
+    position: u64,
     deadlines: &HashMap<String, u64>,
     index: &HashMap<&str, &str>,
 ) -> Option<QueueEntry> {
@@ -254,20 +254,20 @@ fn parse_entry(
     Some(QueueEntry {
         id: parse_id(hex_id)?,
         owner: owner::parse_owner(owner),
-        share: owner::lock_mode(hex(33)?, hex(41)?)?,
-        wanted: owner::lock_mode(hex(49)?, hex(57)?),
-        reshape: u32::try_from(hex(89)?).ok()?,
-        turn: if text.get(32..33)? == "F" { QueuePolicy::Fifo } else { QueuePolicy::Any },
+        lock_mode: owner::lock_mode(hex(33)?, hex(41)?)?,
+        upgrade_to: owner::lock_mode(hex(49)?, hex(57)?),
+        mode_sequence: u32::try_from(hex(89)?).ok()?,
+        queue_policy: if text.get(32..33)? == "F" { QueuePolicy::Fifo } else { QueuePolicy::Any },
         ttl: millis(65)?,
-        aftermath: LockDelay { delay: millis(73)?, at_least: millis(81)? },
+        lock_delay: LockDelay { delay: millis(73)?, at_least: millis(81)? },
         note: Note::parse(note).ok()?,
-        place,
+        position,
         since: boot(text.get(97..)?.parse().ok()?),
         until,
         renewed: until,
         held: None,
         anchored: false,
-        life: None,
+        liveness_id: None,
     })
 }
 

@@ -72,16 +72,16 @@ impl Store for RedisStore {
         let has_queue = !self.0.is_redisson();
         Capabilities {
             fencing: Fencing::BestEffort,
-            minting: TokenSource::Counter,
-            shares: if has_queue { LockModeSupport::Any } else { LockModeSupport::Exclusive },
+            token_source: TokenSource::Counter,
+            lock_modes: if has_queue { LockModeSupport::Any } else { LockModeSupport::Exclusive },
             queueing: if has_queue { Queueing::OnRequest } else { Queueing::Never },
             expiry: Expiry::PerClaim,
             wake: Wake::Push,
-            closing: true,
-            together: true,
-            reshaping: has_queue,
-            succession: true,
-            aftermath: true,
+            cooldown: true,
+            atomic_batch: true,
+            conversion: has_queue,
+            transfer: true,
+            lock_delay: true,
             reach: Reach::Fleet,
             ttl: Duration::from_millis(100)..=Duration::from_secs(24 * 60 * 60),
         }
@@ -163,7 +163,7 @@ impl Store for RedisStore {
         }
     }
 
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
+    async fn liveness_handle(&self) -> Result<Option<LivenessHandle>> {
         Ok(None)
     }
 
@@ -202,8 +202,8 @@ impl Store for RedisStore {
 
 #[async_trait]
 impl Doctor for RedisStore {
-    async fn greet(&self) -> Result<String> {
-        self.0.greet().await
+    async fn describe(&self) -> Result<String> {
+        self.0.describe().await
     }
 
     async fn ping(&self) -> Result<Option<ServerTime>> {
@@ -214,8 +214,8 @@ impl Doctor for RedisStore {
         self.0.checkup().await
     }
 
-    async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {
-        self.0.bare(name).await
+    async fn baseline(&self, name: &LockName) -> Result<Option<&'static str>> {
+        self.0.baseline(name).await
     }
 }
 
@@ -225,12 +225,12 @@ impl Ledger for RedisStore {
         self.0.mark(mark).await
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        self.0.marks(kind, name).await
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+        self.0.markers(kind, name).await
     }
 
-    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
-        self.0.marks_with_key(kind, name, key).await
+    async fn markers_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        self.0.markers_with_key(kind, name, key).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {

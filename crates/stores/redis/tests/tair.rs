@@ -51,8 +51,8 @@ struct Clients {
 }
 
 impl Clients {
-    fn claim(&self, share: LockMode, turn: QueuePolicy) -> Claim {
-        Claim { share, turn, ttl: Duration::from_secs(60), ..claim(&self.name) }
+    fn claim(&self, lock_mode: LockMode, queue_policy: QueuePolicy) -> Claim {
+        Claim { lock_mode, queue_policy, ttl: Duration::from_secs(60), ..claim(&self.name) }
     }
 
     /// Sends a command of the Tair lock, and returns whether it took effect.
@@ -86,8 +86,8 @@ async fn excludes_leasehold(mut clients: Clients) {
     let store = clients.store.clone();
     let lock = clients.lock;
     assert!(clients.tair(lock.acquire));
-    for share in [LockMode::EXCLUSIVE, LockMode::SHARED] {
-        let refused = clients.claim(share, QueuePolicy::Now);
+    for lock_mode in [LockMode::EXCLUSIVE, LockMode::SHARED] {
+        let refused = clients.claim(lock_mode, QueuePolicy::Now);
         waits(&store, &refused).await;
         assert_eq!(end(&store, &refused).await, Release::NotHeld);
     }
@@ -103,8 +103,8 @@ async fn excludes_leasehold(mut clients: Clients) {
 async fn is_excluded_by_leasehold(mut clients: Clients) {
     let store = clients.store.clone();
     let lock = clients.lock;
-    for share in [LockMode::EXCLUSIVE, LockMode::SHARED] {
-        let holder = clients.claim(share, QueuePolicy::Now);
+    for lock_mode in [LockMode::EXCLUSIVE, LockMode::SHARED] {
+        let holder = clients.claim(lock_mode, QueuePolicy::Now);
         let token = granted(&store, &holder).await;
         for command in [lock.acquire, lock.renew, lock.release] {
             assert!(!clients.tair(command), "{command} must not touch a lease");

@@ -53,11 +53,11 @@ pub(crate) struct Client<D: Database> {
 impl<D: Database> Client<D> {
     pub(crate) fn new(database: D, clock: Clock) -> Self {
         Self {
-            queries: Queries::new(&D::DIALECT, D::SLOW_LINK, database.tables()),
-            arrays: D::LEDGER.map(|sql| ArrayQueries::new(&sql, &D::DIALECT, database.tables())),
-            sweeps: SweepQueries::new(&D::DIALECT, database.tables()),
+            queries: Queries::new(&D::DIALECT, D::SLOW_LINK, database.table_prefix()),
+            arrays: D::LEDGER.map(|sql| ArrayQueries::new(&sql, &D::DIALECT, database.table_prefix())),
+            sweeps: SweepQueries::new(&D::DIALECT, database.table_prefix()),
             shedlock: database
-                .shedlock()
+                .shedlock_table()
                 .map(|table| Shedlock::new(&D::DIALECT.shedlock, D::LIST_SHEDLOCK, &table)),
             pool: Arc::new(Pool::new(Arc::new(database), clock.clone())),
             clock,

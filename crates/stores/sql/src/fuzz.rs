@@ -11,7 +11,7 @@ pub fn rows(input: &[u8]) {
     let rows = input.split(|byte| *byte == b'\n').map(|text| Row::new(cells(text))).collect();
     let Ok(loaded) = load(rows) else { return };
     let now = loaded.at.boot;
-    assert!(loaded.queue.members.is_sorted_by_key(|entry| entry.place));
+    assert!(loaded.queue.members.is_sorted_by_key(|entry| entry.position));
     // The server's clock may have stepped to any value.
     for now in [BootTime::from_nanos(0), now, BootTime::from_nanos(u64::MAX)] {
         let queue = loaded.clock_adjusted(now);
@@ -32,7 +32,7 @@ fn has_valid_times(entry: &QueueEntry) -> bool {
 fn assert_round_trips(entry: &QueueEntry) {
     let id = [Cell::Bytes(entry.id.to_bytes().to_vec())];
     let written = id.into_iter().chain(columns(entry).into_iter().map(cell)).collect();
-    let read = decode_entry(&mut Row::new(written), entry.place);
+    let read = decode_entry(&mut Row::new(written), entry.position);
     assert_eq!(read.ok().as_ref(), Some(entry));
 }
 

@@ -250,7 +250,7 @@ fn decode_record(mut row: Row) -> Result<Option<(RecordId, Record)>> {
     let text = row.text()?;
     let made: u64 = row.count()?;
     let now: u64 = row.count()?;
-    let Some(kind) = RecordKind::of_word(&kind) else { return Ok(None) };
+    let Some(kind) = RecordKind::parse(&kind) else { return Ok(None) };
     let name = LockName::parse(&name).map_err(|error| Failure::invalid_data(&error.to_string()))?;
     let age = Duration::from_micros(now.saturating_sub(made));
     Ok(Some((RecordId(id), Record { kind, name, by, text, age })))

@@ -49,10 +49,10 @@ impl<D: Database> Context<D> {
     pub(crate) fn new(client: Client<D>, listener_id: Arc<str>) -> Self {
         let client = Arc::new(client);
         let watcher = Arc::new(Watcher::new(client.clone(), listener_id));
-        let shortcuts = ShortcutState::new::<D>(client.pool.database.tables(), watcher.address());
+        let shortcuts = ShortcutState::new::<D>(client.pool.database.table_prefix(), watcher.address());
         let shortcuts = shortcuts.filter(|_| client.shedlock.is_none());
         Self {
-            gate: Gate::new::<D>(client.pool.database.tables()),
+            gate: Gate::new::<D>(client.pool.database.table_prefix()),
             ungranted: UngrantedClaims::default(),
             shortcuts,
             watcher,

@@ -40,9 +40,9 @@ pub(crate) fn setup(
         let help = "write the grants by hand, quoting the user name as this database requires";
         return Err(UrlError::new(format!("cannot safely quote user {user:?} in SQL"), help));
     }
-    let Dialect { schema, grants, .. } = *dialect;
-    let migrations = schema.iter().map(|migration| dialect.expand(migration.sql, tables));
-    let record_version = version_insert(schema, tables);
+    let Dialect { migrations, grants, .. } = *dialect;
+    let record_version = version_insert(migrations, tables);
+    let migrations = migrations.iter().map(|migration| dialect.expand(migration.sql, tables));
     let namespace = tables.rsplit_once('.').map_or("", |(namespace, _)| namespace);
     let mut grants = dialect.expand(grants, tables).replace("{schema}", namespace);
     // Every grant ends with the user, in the dialect's syntax.
@@ -58,7 +58,7 @@ pub(crate) fn setup(
 /// Returns the statement that records the schema version, unless it is recorded already.
 pub(crate) fn version_insert(schema: &[Migration], tables: &str) -> String {
     let version = schema.len();
-    let compatible = schema.last().map_or(1, |migration| migration.compatible);
+    let compatible = schema.last().map_or(1, |migration| migration.oldest_compatible);
     format!(
         "INSERT INTO {tables}layout (version, compatible) SELECT {version}, {compatible} FROM (SELECT 1) AS one\n\
          WHERE NOT EXISTS (SELECT 1 FROM {tables}layout WHERE version >= {version})"

@@ -79,8 +79,9 @@ impl<D: Database> SqlStore<D> {
     pub fn setup(url: &StoreUrl) -> Result<Setup> {
         let database = D::from_url(url)?;
         let user = url.user.as_deref().unwrap_or("");
-        let mut setup = setup(&D::DIALECT, database.tables(), database.shedlock().as_deref(), user)?;
-        if let Some(statement) = database.create_schema() {
+        let mut setup =
+            setup(&D::DIALECT, database.table_prefix(), database.shedlock_table().as_deref(), user)?;
+        if let Some(statement) = database.create_schema_sql() {
             setup.schema.insert_str(0, &format!("{statement};\n\n"));
         }
         Ok(setup)
@@ -127,16 +128,16 @@ impl<D: Database> Store for SqlStore<D> {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
             fencing: Fencing::Strong,
-            minting: TokenSource::Counter,
-            shares: LockModeSupport::Any,
+            token_source: TokenSource::Counter,
+            lock_modes: LockModeSupport::Any,
             queueing: Queueing::OnRequest,
             expiry: Expiry::PerClaim,
             wake: if D::DIALECT.has_notifications() { Wake::Push } else { Wake::Poll },
-            closing: true,
-            together: true,
-            reshaping: true,
-            succession: true,
-            aftermath: true,
+            cooldown: true,
+            atomic_batch: true,
+            conversion: true,
+            transfer: true,
+            lock_delay: true,
             reach: Reach::Fleet,
             ttl: Duration::from_millis(100)..=Duration::from_secs(24 * 60 * 60),
         }
@@ -218,7 +219,7 @@ impl<D: Database> Store for SqlStore<D> {
             .map_err(self.failed(Op::List, None))
     }
 
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
+    async fn liveness_handle(&self) -> Result<Option<LivenessHandle>> {
         Ok(None)
     }
 
@@ -303,14 +304,14 @@ impl<D: Database> Ledger for SqlStore<D> {
             .map_err(self.failed(Op::Ledger, Some(&marker.name)))
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         self.client()
             .with_tables(|| ledger::markers(self.client(), kind, name))
             .await
             .map_err(self.failed(Op::Ledger, Some(name)))
     }
 
-    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+    async fn markers_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
         self.client()
             .with_tables(|| ledger::marker(self.client(), kind, name, key))
             .await
@@ -378,7 +379,7 @@ impl<D: Database> Sweeper for SqlStore<D> {
 
 #[async_trait]
 impl<D: Database> Doctor for SqlStore<D> {
-    async fn greet(&self) -> Result<String> {
+    async fn describe(&self) -> Result<String> {
         doctor::describe(self.client()).await.map_err(self.failed(Op::Check, None))
     }
 
@@ -396,9 +397,9 @@ impl<D: Database> Doctor for SqlStore<D> {
         self.client().pool.database.warnings()
     }
 
-    async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {
+    async fn baseline(&self, name: &LockName) -> Result<Option<&'static str>> {
         doctor::baseline(self.client(), name).await.map_err(self.failed(Op::Check, Some(name)))?;
-        Ok(Some(D::DIALECT.bare.1))
+        Ok(Some(D::DIALECT.baseline.1))
     }
 }
 

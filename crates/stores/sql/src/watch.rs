@@ -67,7 +67,7 @@ impl<D: Database> Watcher<D> {
     /// Subscribes for a claim that may have to wait, if that would save its first poll.
     pub(crate) fn subscribe_early(&self, claim: &Claim) -> Option<EarlySubscription> {
         let notified =
-            claim.turn != QueuePolicy::Now && self.client.shedlock.is_none() && self.is_delivering();
+            claim.queue_policy != QueuePolicy::Now && self.client.shedlock.is_none() && self.is_delivering();
         notified.then(|| {
             let subscription = self.registry.begin(WaiterTag::of(claim.id));
             EarlySubscription {

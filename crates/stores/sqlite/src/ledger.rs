@@ -95,7 +95,7 @@ fn create_marker(tx: &Transaction<'_>, marker: &Marker) -> error::Result<MarkerO
          VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
     )?;
     insert.execute(params![
-        kind.word(),
+        kind.as_str(),
         name.as_str(),
         key,
         by,
@@ -113,7 +113,7 @@ fn delete_marker(tx: &Transaction<'_>, Removal { kind, name, key, text, .. }: &R
     let mut delete = tx.connection.prepare_cached(
         "DELETE FROM mark WHERE kind = ? AND name = ? AND key = ? AND text = coalesce(?, text)",
     )?;
-    delete.execute(params![kind.word(), name.as_str(), key, text])?;
+    delete.execute(params![kind.as_str(), name.as_str(), key, text])?;
     Ok(())
 }
 
@@ -124,7 +124,7 @@ pub(crate) async fn markers(client: &Client, kind: MarkerKind, name: &LockName) 
             db.read(cancelled, |db, at| {
                 let now = to_sql(at.boot.as_nanos());
                 let mut query = db.connection.prepare_cached(&SELECT_MARKERS)?;
-                let rows = query.query_map(params![kind.word(), request.as_str(), now], |row| {
+                let rows = query.query_map(params![kind.as_str(), request.as_str(), now], |row| {
                     decode_marker(row, kind, &request, now)
                 })?;
                 let markers = rows.take(MAX_MARKERS + 1).collect::<rusqlite::Result<Vec<_>>>()?;
@@ -183,7 +183,7 @@ pub(crate) async fn append_record(client: &Client, record: &Record) -> Result<Re
                 )?;
                 let now = to_sql(tx.at.boot.as_nanos());
                 let wall = to_sql(tx.time.wall_micros());
-                let id = insert.insert(params![kind.word(), name.as_str(), by, text, now, wall])?;
+                let id = insert.insert(params![kind.as_str(), name.as_str(), by, text, now, wall])?;
                 let mut trim = tx.connection.prepare_cached(&retention::trim_statement("record"))?;
                 trim.execute([name.as_str(), name.as_str()])?;
                 Ok(RecordId(u64::try_from(id).unwrap_or(0)))
@@ -295,7 +295,7 @@ fn find_marker(
 ) -> error::Result<Option<Marker>> {
     let mut query = connection.prepare_cached(&SELECT_MARKER)?;
     let found = query
-        .query_row(params![kind.word(), name.as_str(), key, now], |row| decode_marker(row, kind, name, now))
+        .query_row(params![kind.as_str(), name.as_str(), key, now], |row| decode_marker(row, kind, name, now))
         .optional();
     Ok(found?)
 }
@@ -318,7 +318,7 @@ fn decode_marker(row: &Row<'_>, kind: MarkerKind, name: &LockName, now: i64) -> 
 fn decode_record(row: &Row<'_>, now: i64) -> error::Result<Option<(RecordId, Record)>> {
     let id: i64 = row.get(RECORD.id)?;
     let kind: String = row.get(RECORD.kind)?;
-    let Some(kind) = RecordKind::of_word(&kind) else { return Ok(None) };
+    let Some(kind) = RecordKind::parse(&kind) else { return Ok(None) };
     let name = parse_name(row.get_ref(RECORD.name)?.as_str().unwrap_or(""))?;
     let made: i64 = row.get(RECORD.made)?;
     let by = row.get(RECORD.made_by)?;

@@ -115,16 +115,16 @@ impl Store for SqliteStore {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
             fencing: Fencing::Strong,
-            minting: TokenSource::Counter,
-            shares: LockModeSupport::Any,
+            token_source: TokenSource::Counter,
+            lock_modes: LockModeSupport::Any,
             queueing: Queueing::OnRequest,
             expiry: Expiry::PerClaim,
             wake: crate::sys::WAKE,
-            closing: true,
-            together: true,
-            reshaping: true,
-            succession: true,
-            aftermath: true,
+            cooldown: true,
+            atomic_batch: true,
+            conversion: true,
+            transfer: true,
+            lock_delay: true,
             reach: Reach::Host,
             ttl: Duration::from_millis(100)..=Duration::from_secs(24 * 60 * 60),
         }
@@ -171,8 +171,8 @@ impl Store for SqliteStore {
         list::list(self.client(), prefix, after).await
     }
 
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
-        self.client().run(Op::Open, None, |db, _| db.liveness.anchor().map(Some)).await
+    async fn liveness_handle(&self) -> Result<Option<LivenessHandle>> {
+        self.client().run(Op::Open, None, |db, _| db.liveness.liveness_handle().map(Some)).await
     }
 
     fn timeout_error(&self, op: Op, name: Option<&LockName>) -> Option<Error> {
@@ -235,11 +235,11 @@ impl Ledger for SqliteStore {
         ledger::put_marker(self.client(), marker).await
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         ledger::markers(self.client(), kind, name).await
     }
 
-    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+    async fn markers_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
         Ok(Vec::from_iter(ledger::marker(self.client(), kind, name, key).await?))
     }
 
@@ -286,7 +286,7 @@ impl Sweeper for SqliteStore {
 
 #[async_trait]
 impl Doctor for SqliteStore {
-    async fn greet(&self) -> Result<String> {
+    async fn describe(&self) -> Result<String> {
         doctor::describe(self.client()).await
     }
 
@@ -304,7 +304,7 @@ impl Doctor for SqliteStore {
         self.0.path_warning.iter().cloned().collect()
     }
 
-    async fn bare(&self, _name: &LockName) -> Result<Option<&'static str>> {
+    async fn baseline(&self, _name: &LockName) -> Result<Option<&'static str>> {
         Ok(None)
     }
 }

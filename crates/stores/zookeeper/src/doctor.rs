@@ -46,7 +46,7 @@ impl ServerInfo {
 }
 
 /// Describes the servers in one line.
-pub(crate) async fn greet(cx: &Context) -> Result<String> {
+pub(crate) async fn describe(cx: &Context) -> Result<String> {
     // Locks need only a session, so a missing `srvr` response is not an error.
     cx.sessions.any().await.map_err(cx.error_for(Op::Check, None))?;
     let connector = &cx.sessions.connector;

@@ -14,7 +14,7 @@ use leasehold_core::{
 };
 
 use crate::config::Settings;
-use crate::doctor::{baseline, checkup, greet, ping};
+use crate::doctor::{baseline, checkup, describe, ping};
 use crate::ledger::{
     append_record, create_marker, delete_marker, read_marker, read_markers, read_records, sweep,
 };
@@ -59,16 +59,16 @@ impl Store for ZooKeeperStore {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
             fencing: Fencing::Strong,
-            minting: TokenSource::Revision,
-            shares: LockModeSupport::Any,
+            token_source: TokenSource::Revision,
+            lock_modes: LockModeSupport::Any,
             queueing: Queueing::Always,
             expiry: Expiry::Session,
             wake: Wake::Push,
-            closing: true,
-            together: false,
-            reshaping: false,
-            succession: false,
-            aftermath: true,
+            cooldown: true,
+            atomic_batch: false,
+            conversion: false,
+            transfer: false,
+            lock_delay: true,
             reach: Reach::Fleet,
             ttl: Duration::from_millis(100)..=Duration::from_secs(24 * 60 * 60),
         }
@@ -126,7 +126,7 @@ impl Store for ZooKeeperStore {
         self.0.failover_ttl
     }
 
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
+    async fn liveness_handle(&self) -> Result<Option<LivenessHandle>> {
         Ok(None)
     }
 
@@ -163,11 +163,11 @@ impl Ledger for ZooKeeperStore {
         create_marker(&self.0, marker).await.map_err(self.0.error_for(Op::Ledger, Some(&marker.name)))
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         read_markers(&self.0, kind, name).await.map_err(self.0.error_for(Op::Ledger, Some(name)))
     }
 
-    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+    async fn markers_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
         read_marker(&self.0, kind, name, key).await.map_err(self.0.error_for(Op::Ledger, Some(name)))
     }
 
@@ -214,8 +214,8 @@ impl Sweeper for ZooKeeperStore {
 
 #[async_trait]
 impl Doctor for ZooKeeperStore {
-    async fn greet(&self) -> Result<String> {
-        greet(&self.0).await
+    async fn describe(&self) -> Result<String> {
+        describe(&self.0).await
     }
 
     async fn ping(&self) -> Result<Option<ServerTime>> {
@@ -226,7 +226,7 @@ impl Doctor for ZooKeeperStore {
         checkup(&self.0).await
     }
 
-    async fn bare(&self, name: &LockName) -> Result<Option<&'static str>> {
+    async fn baseline(&self, name: &LockName) -> Result<Option<&'static str>> {
         baseline(&self.0, name).await
     }
 }

@@ -28,7 +28,7 @@ impl LockClient for TwoWrites {
 
     /// Makes both writes. Nothing is done while a lock is held, so that costs the same.
     async fn acquire(&self, lock: &String) -> Result<(), BoxError> {
-        self.0.doctor().ok_or("the store has no baseline")?.bare(&LockName::parse(lock)?).await?;
+        self.0.doctor().ok_or("the store has no baseline")?.baseline(&LockName::parse(lock)?).await?;
         Ok(())
     }
 

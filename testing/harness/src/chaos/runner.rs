@@ -202,7 +202,7 @@ fn run_round(plan: Plan, mut env: impl Environment) -> Result<(RoundResult, Chec
     };
     let mut recovered: Vec<Option<Duration>> = Vec::new();
     wait::within(timeout, || {
-        recovered = workers.iter().map(|worker| worker.pen.granted_after(healed)).collect();
+        recovered = workers.iter().map(|worker| worker.recorder.granted_after(healed)).collect();
         recovered.iter().all(Option::is_some)
     });
     workload.stop.send_replace(true);
@@ -219,9 +219,9 @@ fn run_round(plan: Plan, mut env: impl Environment) -> Result<(RoundResult, Chec
         injected.allowance = injected.starved * WAKE_UPS_PER_NOTIFICATION;
     }
     let leaked = if injection_check.is_ok() { env.leaked().map_err(to_error)? } else { Vec::new() };
-    let history = workers.iter().flat_map(|worker| worker.pen.take()).collect();
+    let history = workers.iter().flat_map(|worker| worker.recorder.take()).collect();
     Ok((
-        RoundResult::new(fault, seed, injected, history, workload.fence.books(), recovered, leaked),
+        RoundResult::new(fault, seed, injected, history, workload.fence.totals(), recovered, leaked),
         injection_check,
     ))
 }
@@ -247,7 +247,7 @@ fn spawn_client(
                 Deadlines::Lenient => wait::TIMEOUT,
             });
             let client = loop {
-                let builder = Leasehold::builder().observer(worker.pen.clone()).timeout(ttl);
+                let builder = Leasehold::builder().observer(worker.recorder.clone()).timeout(ttl);
                 match builder.connect(&url).await {
                     Err(error) if error.is_retryable() && clock.now() < end => {
                         tokio::time::sleep(ttl / 10).await;

@@ -216,7 +216,7 @@ fn run_stalls(store: &Standalone, lasting: Duration) -> Check<Tally> {
 fn run_contention(
     kind: Kind,
     host_fault: Option<HostFault>,
-    lasting: Duration,
+    duration: Duration,
     seed: u64,
 ) -> Result<Tally, ChaosError> {
     let failures = |error: BoxError| ChaosError::Broken(Failure::new(error.to_string()));
@@ -226,21 +226,21 @@ fn run_contention(
     let plan = ContentionTest {
         name: "contended".to_owned(),
         processes: PROCESSES,
-        lasting,
+        duration,
         ttl,
-        hold: Duration::from_millis(20),
-        rest: ttl / 5,
+        max_hold: Duration::from_millis(20),
+        max_rest: ttl / 5,
         fair: false,
-        disturbed: host_fault.is_none(),
-        patient: true,
+        inject_faults: host_fault.is_none(),
+        continue_after_errors: true,
         // Each kill blocks the lock for a TTL, so leave enough time for progress.
-        calm: ttl * 3,
+        max_fault_interval: ttl * 3,
         seed,
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| failures(error.into()))?;
     let rounds =
-        runtime.block_on(run_until_conclusive(host_envs.as_slice(), &site.url(), &plan, plan.least()));
+        runtime.block_on(run_until_conclusive(host_envs.as_slice(), &site.url(), &plan, plan.min_activity()));
     let mut tally = Tally::default();
     for (result, report) in rounds.map_err(failures)? {
         let lost = result.history.iter().filter(|record| record.what == EventKind::Lost).count();

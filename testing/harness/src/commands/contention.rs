@@ -53,20 +53,20 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let plan = ContentionTest {
         name: "contended".to_owned(),
         processes,
-        lasting: Duration::from_secs(seconds),
+        duration: Duration::from_secs(seconds),
         ttl: Duration::from_millis(ttl_ms),
-        hold: Duration::from_micros(hold_us),
-        rest: if by_ttl { Duration::from_millis(400) } else { Duration::ZERO },
+        max_hold: Duration::from_micros(hold_us),
+        max_rest: if by_ttl { Duration::from_millis(400) } else { Duration::ZERO },
         fair,
-        disturbed: true,
-        patient: false,
-        calm: Duration::from_millis(if by_ttl { 6000 } else { 500 }),
+        inject_faults: true,
+        continue_after_errors: false,
+        max_fault_interval: Duration::from_millis(if by_ttl { 6000 } else { 500 }),
         seed,
     };
     let result = run_on(store.as_deref(), &plan, dir).await?;
     let report = check_history(&result.history);
     println!("{report}");
-    println!("{:.0} grants a second", report.grants as f64 / plan.lasting.as_secs_f64());
+    println!("{:.0} grants a second", report.grants as f64 / plan.duration.as_secs_f64());
     let times = handovers(&result.history);
     println!(
         "killed {}, frozen {}; {} handoffs: p50 {:.2?}, p99 {:.2?}; longest takeover from a killed holder \
@@ -78,7 +78,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
         quantile(&times, 0.99),
         takeovers(&result.history).last().copied().unwrap_or_default(),
         result.orphans,
-        result.starved,
+        result.max_scheduling_delay,
     );
-    result.judge(&report, &plan)
+    result.check(&report, &plan)
 }

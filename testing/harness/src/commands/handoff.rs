@@ -31,14 +31,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), BoxError> {
     let plan = ContentionTest {
         name: "contended".to_owned(),
         processes,
-        lasting: Duration::from_secs(seconds),
+        duration: Duration::from_secs(seconds),
         ttl: Duration::from_secs(30),
-        hold: Duration::from_micros(hold_us),
-        rest: Duration::ZERO,
+        max_hold: Duration::from_micros(hold_us),
+        max_rest: Duration::ZERO,
         fair: true,
-        disturbed: false,
-        patient: false,
-        calm: Duration::from_millis(500),
+        inject_faults: false,
+        continue_after_errors: false,
+        max_fault_interval: Duration::from_millis(500),
         seed,
     };
     let result = run_on(None, &plan, folder.path()).await?;

@@ -48,7 +48,7 @@ pub struct RunResult {
 /// Fails if a program gets an unexpected error or never finishes.
 pub(super) async fn run(env: &Environment, seed: u64) -> Check<RunResult> {
     let mut rng = fastrand::Rng::with_seed(seed);
-    let changes = env.hosts[0].client.capabilities().reshaping;
+    let changes = env.hosts[0].client.capabilities().conversion;
     let (supported, has_queue) = supported_kinds(&env.hosts[0].client);
     let kinds: Vec<Kind> = (0..NAMES).map(|_| supported[rng.usize(..supported.len())]).collect();
     let scopes: Vec<Vec<Scope>> = env.hosts.iter().map(|host| scopes(&host.client)).collect();
@@ -115,9 +115,9 @@ fn supported_kinds(client: &Leasehold) -> (Vec<Kind>, bool) {
     let capabilities = client.capabilities();
     let held = |kind: &Kind| match kind {
         Kind::Mutex | Kind::Reentrant => true,
-        Kind::ReadWrite | Kind::Permits(_) => capabilities.shares == LockModeSupport::Any,
+        Kind::ReadWrite | Kind::Permits(_) => capabilities.lock_modes == LockModeSupport::Any,
         // Every store with permits also has markers.
-        Kind::Once => capabilities.shares == LockModeSupport::Any,
+        Kind::Once => capabilities.lock_modes == LockModeSupport::Any,
     };
     (KINDS.into_iter().filter(held).collect(), capabilities.queueing != Queueing::Never)
 }

@@ -90,10 +90,10 @@ pub async fn run_with_host_faults(
         let host_env = host_envs.get(part.process as usize % (host_envs.len() + 1));
         let mut command =
             host_env.map_or_else(|| Command::new(&harness), |host_env| host_env.command(&harness).into());
-        command.args(["contender", "--store", store]).args(part.words());
+        command.args(["contender", "--store", store]).args(part.to_args());
         command
     };
-    let until = client.clock().now().after(plan.lasting);
+    let until = client.clock().now().after(plan.duration);
     let records =
         try_join_all(host_envs.iter().map(|host_envs| host_envs.inject(plan.ttl, until, plan.seed)));
     let (result, records) = tokio::join!(contention::run(plan, &client, folder, &command), records);

@@ -236,6 +236,6 @@ impl leasehold::AsyncLedger<bool> for IsMarked {
         self,
         ledger: &dyn Ledger,
     ) -> std::pin::Pin<Box<dyn Future<Output = leasehold::Result<bool>> + Send + '_>> {
-        Box::pin(async move { Ok(!ledger.marks(MarkerKind::Once, &self.0).await?.is_empty()) })
+        Box::pin(async move { Ok(!ledger.markers(MarkerKind::Once, &self.0).await?.is_empty()) })
     }
 }

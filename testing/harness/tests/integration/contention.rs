@@ -54,7 +54,7 @@ async fn entry_of_a_slow_waiter_that_died_is_not_a_leak() {
     let url = Database::Postgres.url(server.address());
     let store = PostgresStore::open(&format!("{url}?timeout=30s").parse().unwrap()).unwrap();
     let held = claim("contended");
-    let dead = Claim { turn: QueuePolicy::Any, ..claim("contended") };
+    let dead = Claim { queue_policy: QueuePolicy::Any, ..claim("contended") };
     granted(&store, &held).await;
     store.claim(&dead, ClaimKind::SlowLink(Duration::from_secs(3))).await.unwrap();
     end(&store, &held).await;
@@ -94,19 +94,25 @@ fn until_empty(leaked: impl Fn() -> Vec<String>) {
     assert!(wait::within(wait::TIMEOUT, || leaked().is_empty()), "left behind: {:?}", leaked());
 }
 
-fn plan(is_remote: bool, processes: u32, hold: Duration, ttl: Duration, calm: Duration) -> ContentionTest {
+fn plan(
+    is_remote: bool,
+    processes: u32,
+    max_hold: Duration,
+    ttl: Duration,
+    max_fault_interval: Duration,
+) -> ContentionTest {
     ContentionTest {
         name: "contended".to_owned(),
         processes,
-        lasting: ttl * DURATION_TTLS,
+        duration: ttl * DURATION_TTLS,
         ttl,
-        hold,
-        rest: if is_remote { ttl / 5 } else { Duration::ZERO },
+        max_hold,
+        max_rest: if is_remote { ttl / 5 } else { Duration::ZERO },
         fair: false,
-        disturbed: true,
+        inject_faults: true,
         // On a busy machine a request to a server can time out. The history is checked either way.
-        patient: is_remote,
-        calm,
+        continue_after_errors: is_remote,
+        max_fault_interval,
         seed: 1,
     }
 }
@@ -115,7 +121,7 @@ async fn contend(store: Option<String>, processes: u32, hold: Duration, ttl: Dur
     let plan = plan(store.is_some(), processes, hold, ttl, calm);
     let folder = tempfile::tempdir().unwrap();
     let store = store.unwrap_or_else(|| format!("sqlite:{}", folder.path().join("locks.db").display()));
-    for (result, report) in run_until_conclusive(&[], &store, &plan, plan.least()).await.unwrap() {
+    for (result, report) in run_until_conclusive(&[], &store, &plan, plan.min_activity()).await.unwrap() {
         println!("{report}; killed {}, frozen {}", result.kills, result.freezes);
     }
 }

@@ -24,14 +24,14 @@ async fn run_with_faults(kind: Kind) -> Option<Vec<Record>> {
     let plan = ContentionTest {
         name: "contended".to_owned(),
         processes: PROCESSES,
-        lasting: TTL * 7,
+        duration: TTL * 7,
         ttl: TTL,
-        hold: Duration::from_millis(60),
-        rest: TTL / 8,
+        max_hold: Duration::from_millis(60),
+        max_rest: TTL / 8,
         fair: false,
-        disturbed: false,
-        patient: true,
-        calm: TTL,
+        inject_faults: false,
+        continue_after_errors: true,
+        max_fault_interval: TTL,
         seed: 1,
     };
     let rounds = run_until_conclusive(&host_envs, &site.url(), &plan, MIN_COUNTS).await.unwrap();

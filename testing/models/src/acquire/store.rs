@@ -10,12 +10,12 @@ use crate::claims;
 pub(super) fn execute(model: &Acquire, world: &mut World, index: usize) {
     let Request { id, operation, is_awaited } = world.requests.remove(index);
     let client = usize::from(id.0);
-    let turn = match model.callers[client] {
+    let queue_policy = match model.callers[client] {
         Caller::Wait => QueuePolicy::Fifo,
         Caller::TimedWait => QueuePolicy::Any,
         Caller::Try | Caller::Job => QueuePolicy::Now,
     };
-    let claim = Claim { turn, ..claims::claim(id, TTL) };
+    let claim = Claim { queue_policy, ..claims::claim(id, TTL) };
     let at = world.now();
     let response = match operation {
         Operation::Claim(kind) => match kind.submit(&mut world.queue, at, &claim, &mut world.counter, None) {

@@ -74,8 +74,10 @@ impl Once {
             }
             Step::Acquiring => {
                 world.queue.sweep(at.boot, |_| false);
-                let claim =
-                    Claim { turn: QueuePolicy::Now, ..claims::claim((number, worker.runs), self.ttl) };
+                let claim = Claim {
+                    queue_policy: QueuePolicy::Now,
+                    ..claims::claim((number, worker.runs), self.ttl)
+                };
                 if let Ok(State::Granted(grant)) = world.queue.claim(at, &claim, &mut world.counter, None) {
                     worker.until = valid_until(at.boot, grant.ttl);
                     worker.token = Some(grant.token);

@@ -138,15 +138,15 @@ impl QueueModel {
         if self.is(Mutant::NewcomersFirst) {
             for member in &mut world.queue.members {
                 member.since = at.boot;
-                member.turn = QueuePolicy::Any;
+                member.queue_policy = QueuePolicy::Any;
             }
         }
         let mine = world.queue.members.iter().position(|member| member.id == claim_id(id));
         let was_held = mine.is_some_and(|index| world.queue.members[index].held.is_some());
-        let share = self.lock_mode(number);
-        let turn = self.policy(number);
+        let lock_mode = self.lock_mode(number);
+        let queue_policy = self.policy(number);
         let succeeds_id = succeeds.map(claim_id);
-        let claim = Claim { share, turn, succeeds: succeeds_id, ..claims::claim(id, self.ttl) };
+        let claim = Claim { lock_mode, queue_policy, succeeds: succeeds_id, ..claims::claim(id, self.ttl) };
         let response = kind.submit(&mut world.queue, at, &claim, &mut world.counter, None);
         self.extend_for_mutants(world, id, mine.is_some());
         let client = &mut world.clients[usize::from(number)];
@@ -300,12 +300,12 @@ impl QueueModel {
         };
         let ids = (0..).zip(&world.clients).map(|(number, client)| (number, client.claims));
         let Some(id @ (number, _)) = ids.into_iter().find(|id| claim_id(*id) == first.id) else { return };
-        let share = self.lock_mode(number);
-        let turn = self.policy(number);
-        if share != LockMode::EXCLUSIVE {
+        let lock_mode = self.lock_mode(number);
+        let queue_policy = self.policy(number);
+        if lock_mode != LockMode::EXCLUSIVE {
             return;
         }
-        let claim = Claim { share, turn, ..claims::claim(id, self.ttl) };
+        let claim = Claim { lock_mode, queue_policy, ..claims::claim(id, self.ttl) };
         let Ok(State::Granted(grant)) = world.queue.claim(world.now(), &claim, &mut world.counter, None)
         else {
             return;
@@ -318,7 +318,7 @@ impl QueueModel {
         let since = client.since.take();
         let is_running = client.is_running(world.time);
         self.record_grant(world, number, grant.token, since, None);
-        world.coverage.handed_off |= turn == QueuePolicy::Any;
+        world.coverage.handed_off |= queue_policy == QueuePolicy::Any;
         if !is_running {
             world.allow_idle(in_millis(SHORT_GRANT));
         }

@@ -40,7 +40,7 @@ impl Table {
         let read = world.read();
         let queue = &world.rows.queue;
         let is_gone = queue.members.iter().all(|entry| entry.id != claim_id(id) || is_withdrawn(entry));
-        let is_in_use = queue.members.iter().any(|entry| !is_withdrawn(entry)) || queue.shut.is_some();
+        let is_in_use = queue.members.iter().any(|entry| !is_withdrawn(entry)) || queue.cooldown.is_some();
         if is_gone && (is_in_use || self.is(Mutant::AsideOnEmptyQueue)) {
             world.rows.truth.released.insert(id);
             world.requests[index].stage = Stage::Answered(read, Response::Released);

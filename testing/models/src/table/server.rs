@@ -233,7 +233,7 @@ impl Table {
         let Rows { exists, queue, counter, written, .. } = &world.rows;
         let idle = |since: u64| since + IDLE_ROW_TTL <= world.read().now;
         let beyond = idle(counter.last / 1000) || self.is(Mutant::CounterForgotten);
-        let empty = *exists && queue.members.is_empty() && queue.shut.is_none();
+        let empty = *exists && queue.members.is_empty() && queue.cooldown.is_none();
         empty
             && idle(written.as_nanos() / 1_000_000)
             && beyond
@@ -312,8 +312,8 @@ impl Table {
         }
         // A renewal changes only its claim's row, which has its own timestamp.
         let writes_name = steps_back
-            || (rows.queue.version, &rows.queue.shut, rows.counter)
-                != (0, &before.queue.shut, before.counter);
+            || (rows.queue.version, &rows.queue.cooldown, rows.counter)
+                != (0, &before.queue.cooldown, before.counter);
         if writes_name {
             rows.written = at.boot;
         }

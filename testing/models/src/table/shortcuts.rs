@@ -57,7 +57,7 @@ impl Table {
         let highest = rows.counter.last.max(seen.map_or(0, Token::get));
         let is_ahead = highest < at.wall.as_micros() || self.is(Mutant::CounterUnread);
         let applies =
-            is_free && is_unchanged && is_ahead && rows.queue.shut.is_none() && self.may_lock_row(world);
+            is_free && is_unchanged && is_ahead && rows.queue.cooldown.is_none() && self.may_lock_row(world);
         let mut queue = Queue::default();
         let mut counter = Counter::default();
         let claim = Claim { not_after, ..claims::claim(id, self.ttl) };
@@ -96,7 +96,7 @@ impl Table {
             && is_free
             && is_current
             && *written <= at.boot
-            && queue.shut.is_none()
+            && queue.cooldown.is_none()
             && counter.last.max(seen.map_or(0, Token::get)) < at.wall.as_micros()
             && not_after.is_none_or(|last| at.wall <= last)
     }

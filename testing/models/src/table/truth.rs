@@ -40,7 +40,7 @@ impl Truth {
         let passed = self.passed(read);
         let held = self.held.filter(|(id, _)| holder(queue) == Some(*id));
         held.is_some_and(|(_, ends)| passed >= ends)
-            || (queue.shut.is_some() && self.cooldown_ends.is_some_and(|ends| passed >= ends))
+            || (queue.cooldown.is_some() && self.cooldown_ends.is_some_and(|ends| passed >= ends))
     }
 
     /// Records a write.
@@ -55,8 +55,10 @@ impl Truth {
             Some((id, ends)) if id == member.id && member.renewed != now => (id, ends),
             _ => (member.id, passed + remaining(member.until)),
         });
-        self.cooldown_ends =
-            queue.shut.as_ref().map(|shut| self.cooldown_ends.unwrap_or(passed + remaining(shut.until)));
+        self.cooldown_ends = queue
+            .cooldown
+            .as_ref()
+            .map(|cooldown| self.cooldown_ends.unwrap_or(passed + remaining(cooldown.until)));
     }
 }
 

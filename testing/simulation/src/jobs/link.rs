@@ -274,8 +274,8 @@ impl Ledger for Link {
         self.around(Op::Ledger, None, self.world.store.mark(mark)).await
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        self.around(Op::Ledger, None, self.world.store.marks(kind, name)).await
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+        self.around(Op::Ledger, None, self.world.store.markers(kind, name)).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {

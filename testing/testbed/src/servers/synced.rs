@@ -89,7 +89,7 @@ impl Synced {
         Self { in_flight: in_flight.clone(), ..self }
     }
 
-    /// Hides the `together` capability, for a store that can claim only certain names atomically.
+    /// Hides the `atomic_batch` capability, for a store that can claim only certain names atomically.
     #[must_use]
     pub fn without_batches(self) -> Self {
         Self { apart: true, ..self }
@@ -153,7 +153,7 @@ impl leasehold_core::wrapper::Wrapper for Synced {
 
     fn capabilities(&self) -> Capabilities {
         let all = self.store.capabilities();
-        Capabilities { together: all.together && !self.apart, ..all }
+        Capabilities { atomic_batch: all.atomic_batch && !self.apart, ..all }
     }
 
     async fn changed(&self, name: &LockName, since: &Cursor) -> Result<()> {
@@ -224,14 +224,14 @@ impl Ledger for Synced {
         self.own_ledger()?.mark(mark).await
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let _request = self.begin_request();
-        self.own_ledger()?.marks(kind, name).await
+        self.own_ledger()?.markers(kind, name).await
     }
 
-    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+    async fn markers_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
         let _request = self.begin_request();
-        self.own_ledger()?.marks_with_key(kind, name, key).await
+        self.own_ledger()?.markers_with_key(kind, name, key).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {

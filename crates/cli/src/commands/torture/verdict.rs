@@ -53,7 +53,7 @@ impl Verdict {
             "{} · {} · ttl {} · seed {}\n{} processes acquired the lock {} times; {kills} were killed, \
              {freezes} frozen beyond their lease\n{}{end}",
             format::store(store),
-            exact(plan.lasting),
+            exact(plan.duration),
             exact(plan.ttl),
             plan.seed,
             plan.processes,
@@ -67,7 +67,7 @@ impl Verdict {
         json::line(&TortureOutput {
             v: V1,
             store,
-            for_ms: millis(plan.lasting),
+            for_ms: millis(plan.duration),
             ttl_ms: millis(plan.ttl),
             seed: plan.seed,
             processes: plan.processes,
@@ -146,7 +146,7 @@ fn checks(
     };
     let takeover = match slowest_takeover {
         None => Check::unknown("death", "no holder was killed", "run the test for longer with --for"),
-        Some(slowest_takeover) if slowest_takeover > plan.most_after_death() => violated(
+        Some(slowest_takeover) if slowest_takeover > plan.max_takeover_time() => violated(
             "death",
             format!("takeover from a killed holder was too slow: {}", humanize(slowest_takeover)),
         ),
@@ -202,14 +202,14 @@ mod tests {
         ContentionTest {
             name: "x".to_owned(),
             processes: 2,
-            lasting: second,
+            duration: second,
             ttl: second,
-            hold: second,
-            rest: second,
+            max_hold: second,
+            max_rest: second,
             fair: false,
-            disturbed: true,
-            patient: true,
-            calm: second,
+            inject_faults: true,
+            continue_after_errors: true,
+            max_fault_interval: second,
             seed: 7,
         }
     }

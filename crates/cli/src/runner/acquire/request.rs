@@ -51,7 +51,7 @@ impl<'a> LockRequest<'a> {
         let Self { name, also, mode: _, ttl, grace, fair, note, at_least, has_fallback } = self;
         let names = std::iter::once(*name).chain(*also).map(LockName::as_str);
         let mut all = client.lock_all(names).ttl(*ttl).grace(*grace).anchored();
-        if client.capabilities().aftermath {
+        if client.capabilities().lock_delay {
             all = all.at_least(*at_least);
         }
         if let Some(note) = note.text() {
@@ -74,7 +74,7 @@ impl<'a> LockRequest<'a> {
         // Anchored: any surviving process of the command keeps the lock, even if `run` and its guard are
         // killed.
         let mut lock = lock.ttl(*ttl).grace(*grace).anchored();
-        if client.capabilities().aftermath {
+        if client.capabilities().lock_delay {
             lock = lock.at_least(*at_least);
         }
         if let Some(note) = note.text() {

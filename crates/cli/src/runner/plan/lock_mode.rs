@@ -130,7 +130,7 @@ pub(crate) fn conflicting_holders(mode: LockMode, snapshot: &Snapshot) -> Vec<&E
     if has_room(mode, snapshot) {
         return Vec::new();
     }
-    let all = snapshot.holders.iter().filter(|holder| holder.share.excludes(mode));
+    let all = snapshot.holders.iter().filter(|holder| holder.lock_mode.excludes(mode));
     let all: Vec<_> = all.collect();
     // A full semaphore needs only its oldest slot freed. Compare tokens, because some stores have imprecise
     // ages.
@@ -139,7 +139,7 @@ pub(crate) fn conflicting_holders(mode: LockMode, snapshot: &Snapshot) -> Vec<&E
 }
 
 fn has_room(mode: LockMode, snapshot: &Snapshot) -> bool {
-    let held = snapshot.holders.iter().filter(|holder| !holder.has_expired()).map(|holder| holder.share);
+    let held = snapshot.holders.iter().filter(|holder| !holder.has_expired()).map(|holder| holder.lock_mode);
     let taken: u64 = held.clone().map(|held| u64::from(held.take())).sum();
     let max = held.map(LockMode::of).fold(mode.of(), u32::min);
     taken + u64::from(mode.take()) <= u64::from(max)

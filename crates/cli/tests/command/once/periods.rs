@@ -13,7 +13,7 @@ struct Markers(LockName);
 
 impl AsyncLedger<Vec<Marker>> for Markers {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, leasehold::Result<Vec<Marker>>> {
-        Box::pin(async move { ledger.marks(MarkerKind::Once, &self.0).await })
+        Box::pin(async move { ledger.markers(MarkerKind::Once, &self.0).await })
     }
 }
 

@@ -87,8 +87,8 @@ pub(crate) fn snapshots(actual: &Snapshot, model: &Snapshot) -> Check {
     ensure!(*name == model.name, "{name}, but the model has {}", model.name);
     entries("holders", holders, &model.holders)?;
     // The store and the model could share a bug, so also check the admission rule directly.
-    let taken: u64 = holders.iter().map(|entry| u64::from(entry.share.take())).sum();
-    let fits = holders.iter().all(|entry| taken <= u64::from(entry.share.of()));
+    let taken: u64 = holders.iter().map(|entry| u64::from(entry.lock_mode.take())).sum();
+    let fits = holders.iter().all(|entry| taken <= u64::from(entry.lock_mode.of()));
     ensure!(fits, "{name} violates the admission rule: {holders:?}");
     entries("waiters", waiters, &model.waiters)?;
     match (closed, &model.closed) {
@@ -111,11 +111,27 @@ fn entries(what: &str, actual: &[Entry], model: &[Entry]) -> Check {
 }
 
 fn entry(actual: &Entry, model: &Entry) -> Check {
-    let Entry { id, owner, share, wanted, reshape, note, token, tenure, age, renewed, renewals, left, ttl } =
-        actual;
-    let same = (id, owner, share, note) == (&model.id, &model.owner, &model.share, &model.note);
+    let Entry {
+        id,
+        owner,
+        lock_mode,
+        upgrade_to,
+        mode_sequence,
+        note,
+        token,
+        tenure,
+        age,
+        renewed,
+        renewals,
+        left,
+        ttl,
+    } = actual;
+    let same = (id, owner, lock_mode, note) == (&model.id, &model.owner, &model.lock_mode, &model.note);
     ensure!(same, "{actual:?}, but the model has {model:?}");
-    ensure!((wanted, reshape) == (&model.wanted, &model.reshape), "{actual:?}, but the model has {model:?}");
+    ensure!(
+        (upgrade_to, mode_sequence) == (&model.upgrade_to, &model.mode_sequence),
+        "{actual:?}, but the model has {model:?}"
+    );
     ensure!(token.is_some() == model.token.is_some(), "{actual:?}, but the model has {model:?}");
     // A store that renews without writing cannot count every renewal.
     let counted = *renewals <= model.renewals;

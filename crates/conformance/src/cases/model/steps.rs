@@ -21,12 +21,12 @@ const LOCK_DELAYS: [[u64; 3]; 2] = [[0, 800, 4000], [0, 1200, 10_000]];
 #[derive(Debug, Clone)]
 pub(crate) struct ClaimParams {
     pub(crate) name: &'static str,
-    pub(crate) turn: QueuePolicy,
-    pub(crate) share: LockMode,
+    pub(crate) queue_policy: QueuePolicy,
+    pub(crate) lock_mode: LockMode,
     pub(crate) ttl: Duration,
     pub(crate) tokens: u32,
     pub(crate) late: bool,
-    pub(crate) aftermath: LockDelay,
+    pub(crate) lock_delay: LockDelay,
 }
 
 /// What a run does with a fresh lease as soon as it is granted.
@@ -50,7 +50,7 @@ pub(crate) enum Step {
     Repeat(usize),
     /// Sends the slot's claim in another mode. Unless `newer` is set, this simulates a delayed old request,
     /// and does not affect the claim's later requests.
-    Convert { slot: usize, share: LockMode, turn: QueuePolicy, newer: bool },
+    Convert { slot: usize, lock_mode: LockMode, queue_policy: QueuePolicy, newer: bool },
     /// Sends a batch of new claims, which take consecutive slots from this one.
     Batch { slot: usize, params: Vec<ClaimParams> },
     /// Repeats the claims of these slots as one batch.
@@ -101,10 +101,10 @@ fn step(rng: &mut fastrand::Rng, capabilities: &Capabilities, max_ticks: u32) ->
     let slot = rng.usize(..SLOTS);
     match rng.u8(..100) {
         0..15 => Step::Submit { slot, params: params(rng, capabilities) },
-        15..19 if capabilities.succession => {
+        15..19 if capabilities.transfer => {
             Step::Transfer { slot, params: params(rng, capabilities), same_mode: rng.u8(..4) > 0 }
         }
-        19..24 if capabilities.together => {
+        19..24 if capabilities.atomic_batch => {
             let names = rng.usize(1..=NAMES.len());
             let mut params: Vec<ClaimParams> = (0..names).map(|_| params(rng, capabilities)).collect();
             // Occasionally allow a duplicate name.
@@ -113,18 +113,23 @@ fn step(rng: &mut fastrand::Rng, capabilities: &Capabilities, max_ticks: u32) ->
             }
             Step::Batch { slot, params }
         }
-        24..26 if capabilities.together => {
+        24..26 if capabilities.atomic_batch => {
             Step::RepeatBatch((0..rng.usize(1..4)).map(|_| rng.usize(..SLOTS)).collect())
         }
-        26..36 if capabilities.reshaping => {
-            let turn = if rng.u8(..4) == 0 { QueuePolicy::Now } else { QueuePolicy::Any };
-            Step::Convert { slot, share: random_mode(rng, capabilities), turn, newer: rng.u8(..5) > 0 }
+        26..36 if capabilities.conversion => {
+            let queue_policy = if rng.u8(..4) == 0 { QueuePolicy::Now } else { QueuePolicy::Any };
+            Step::Convert {
+                slot,
+                lock_mode: random_mode(rng, capabilities),
+                queue_policy,
+                newer: rng.u8(..5) > 0,
+            }
         }
         // Also replaces the operations that the store does not support.
         15..50 => Step::Repeat(slot),
         50..60 => Step::Renew((0..rng.usize(1..4)).map(|_| rng.usize(..SLOTS)).collect()),
         60..72 => {
-            let with_cooldown = capabilities.closing && rng.u8(..6) == 0;
+            let with_cooldown = capabilities.cooldown && rng.u8(..6) == 0;
             Step::Release { slot, cooldown: with_cooldown.then(|| Duration::from_secs(3)) }
         }
         72..80 => Step::Wait(slot),
@@ -142,13 +147,16 @@ fn lock_modes() -> crate::Check<Vec<LockMode>> {
 }
 
 fn random_mode(rng: &mut fastrand::Rng, capabilities: &Capabilities) -> LockMode {
-    let shares =
-        if capabilities.shares == LockModeSupport::Any { lock_modes().unwrap_or_default() } else { vec![] };
+    let shares = if capabilities.lock_modes == LockModeSupport::Any {
+        lock_modes().unwrap_or_default()
+    } else {
+        vec![]
+    };
     rng.choice(shares).unwrap_or(LockMode::EXCLUSIVE)
 }
 
 fn random_lock_delay(rng: &mut fastrand::Rng, capabilities: &Capabilities) -> LockDelay {
-    if !capabilities.aftermath || rng.u8(..3) > 0 {
+    if !capabilities.lock_delay || rng.u8(..3) > 0 {
         return LockDelay::NONE;
     }
     let [delay, at_least] = LOCK_DELAYS.map(|times| Duration::from_millis(times[rng.usize(..times.len())]));
@@ -165,12 +173,12 @@ fn params(rng: &mut fastrand::Rng, capabilities: &Capabilities) -> ClaimParams {
     let ttl = Duration::from_millis([500, 1000, 5000, 30_000][rng.usize(..4)]);
     ClaimParams {
         name: NAMES[rng.usize(..NAMES.len())],
-        turn: turns[rng.usize(..turns.len())],
-        share: random_mode(rng, capabilities),
+        queue_policy: turns[rng.usize(..turns.len())],
+        lock_mode: random_mode(rng, capabilities),
         ttl: ttl.clamp(*capabilities.ttl.start(), *capabilities.ttl.end()),
         tokens: rng.u32(1..4),
         late: rng.u8(..40) == 0,
-        aftermath: random_lock_delay(rng, capabilities),
+        lock_delay: random_lock_delay(rng, capabilities),
     }
 }
 

@@ -228,7 +228,7 @@ impl Watchdog {
     /// highest number wins, whichever arrives first. The claim is about to be resent, so it is no longer fresh.
     pub(crate) fn next_claim(&self, lease: &LeaseInner) -> Option<(Claim, Record)> {
         self.update(lease, |renewal| {
-            renewal.reshape += u32::from(!fault!("cancelled_downgrade_applied"));
+            renewal.mode_sequence += u32::from(!fault!("cancelled_downgrade_applied"));
             if renewal.record == Record::Fresh {
                 renewal.record = Record::Missing;
             }

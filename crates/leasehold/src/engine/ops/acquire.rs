@@ -52,7 +52,7 @@ pub(super) fn new_claim(engine: &Engine, options: &AcquireOptions) -> Result<Cla
         // starve them. Go to the back of the store's queue.
         if had_handoffs && capabilities.queueing == Queueing::OnRequest && !fault!("local_waiters_skip_queue")
         {
-            claim.turn = QueuePolicy::Fifo;
+            claim.queue_policy = QueuePolicy::Fifo;
         }
     }
     check_supported(&claim, &capabilities, engine.store.limiting_option()).map(|()| claim)
@@ -188,7 +188,7 @@ async fn drive(
 async fn share_marker(engine: &Engine, waiter: &Waiter, check: &MarkerCheck) -> Option<()> {
     let Marker { kind, name, key, .. } = &check.planned;
     let sent = engine.clock.now();
-    let read = engine.store.ledger()?.marks_with_key(*kind, name, key);
+    let read = engine.store.ledger()?.markers_with_key(*kind, name, key);
     let read = engine.call(Op::Ledger, Some(name), engine.latency.lookup(), read);
     // It goes before new work, because the lock may be waiting for this claim.
     let marker = engine.in_turn(Urgency::Ordinary, read).await.ok()?.into_iter().next()?;

@@ -64,7 +64,7 @@ async fn has_marker(engine: &Engine, ledger: &dyn Ledger, lease: &LeaseInner) ->
     let Some(Ok(name)) = short_name.map(|short_name| markers_name(namespace, short_name)) else {
         return false;
     };
-    let markers = ledger.marks(MarkerKind::Once, &name);
+    let markers = ledger.markers(MarkerKind::Once, &name);
     let markers = engine.guarded(Op::Ledger, Some(&name), markers).await.unwrap_or_default();
     markers.iter().any(|marker| marker.key.parse().is_ok_and(|token| is_token_of(lease, token)))
 }

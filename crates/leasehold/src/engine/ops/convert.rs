@@ -106,7 +106,7 @@ pub(crate) async fn downgrade(
     let conversion = Conversion::begin(&engine, &lease).await;
     let error = match lease.mode_state().downgraded() {
         // The lease must not be a reader locally while it remains the writer in the store.
-        Some(downgraded) if downgraded != lease.mode() && !engine.store.capabilities().reshaping => {
+        Some(downgraded) if downgraded != lease.mode() && !engine.store.capabilities().conversion => {
             Unsupported::new("downgrades: release the lock, then acquire it for reading").into()
         }
         Some(downgraded) => {
@@ -156,7 +156,7 @@ impl<'a> Conversion<'a> {
 
     /// Resends the lease's claim with this mode until it is granted, and returns its token. Earlier requests have lower
     /// sequence numbers, so they have no effect if they still arrive.
-    async fn request(&self, share: LockMode, policy: Policy) -> Result<Token, Refusal> {
+    async fn request(&self, lock_mode: LockMode, policy: Policy) -> Result<Token, Refusal> {
         let Self { engine, lease, .. } = *self;
         let Some((claim, record)) = engine.watchdog.next_claim(lease) else {
             return Err(Refusal::Error(Lost::new(LostReason::Released).into()));
@@ -166,11 +166,11 @@ impl<'a> Conversion<'a> {
         let succeeds = Some(claim.id);
         let seen = engine.shared.claims.highest_token();
         // A lease that was taken with a try must still queue its upgrade, or new readers would overtake it.
-        let must_queue = policy.on_busy == OnBusy::Wait && claim.turn == QueuePolicy::Now;
-        let turn = if must_queue { QueuePolicy::Any } else { claim.turn };
+        let must_queue = policy.on_busy == OnBusy::Wait && claim.queue_policy == QueuePolicy::Now;
+        let queue_policy = if must_queue { QueuePolicy::Any } else { claim.queue_policy };
         let mut driver = Driver::new(
             engine,
-            [Claim { share, turn, succeeds, tokens: 1, seen, ..claim.clone() }].into(),
+            [Claim { lock_mode, queue_policy, succeeds, tokens: 1, seen, ..claim.clone() }].into(),
             policy,
         );
         if record != Record::Kept {
@@ -189,7 +189,7 @@ impl<'a> Conversion<'a> {
     async fn upgrade(&self, policy: Policy) -> Result<Token, Refusal> {
         Err(Refusal::Error(match self.lease.mode() {
             LockMode::EXCLUSIVE => return Ok(self.lease.token()),
-            LockMode::UPGRADEABLE if self.engine.store.capabilities().reshaping => {
+            LockMode::UPGRADEABLE if self.engine.store.capabilities().conversion => {
                 self.set_unsettled(true);
                 return self.request(LockMode::EXCLUSIVE, policy).await;
             }
@@ -216,7 +216,7 @@ impl<'a> Conversion<'a> {
         let occupied = self.engine.watchdog.set_mode(self.lease, mode, token);
         let name = self.lease.name.clone();
         let token = self.lease.token();
-        self.engine.emit(&Event::Reshaped { name, token, share: mode });
+        self.engine.emit(&Event::Converted { name, token, lock_mode: mode });
         // Local waiters move to the store's queue, where they keep new claims from overtaking them.
         if occupied {
             self.engine.shared.queues.vacate(&self.lease.name);

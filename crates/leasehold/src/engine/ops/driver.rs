@@ -169,7 +169,7 @@ impl Driver {
         };
         match engine.call(Op::Claim, Some(&name), timeout, engine.with_room_for(1, request)).await {
             Ok(BatchResult::All(statuses)) => self.on_statuses(statuses.into_iter().enumerate()),
-            Ok(BatchResult::None { index, standing }) => self.on_statuses([(index, standing)]),
+            Ok(BatchResult::None { index, status }) => self.on_statuses([(index, status)]),
             Err(Error::Store(error)) if error.name.is_none() => {
                 self.on_response(Err(StoreError::clone(&error).about(&name).into()))
             }

@@ -138,7 +138,7 @@ impl Ending {
     /// Extends the release's cooldown to cover the rest of the lease's `at_least` time.
     fn with_min_cooldown(&self, mode: ReleaseMode) -> ReleaseMode {
         let terms = &self.lease.terms;
-        let left = self.renewal.since.after(terms.claim.aftermath.at_least).since(self.ended_at);
+        let left = self.renewal.since.after(terms.claim.lock_delay.at_least).since(self.ended_at);
         match mode {
             mode if left.is_zero() || self.lease.is_unused() => mode,
             ReleaseMode::Open => ReleaseMode::Closed { lasting: left, note: terms.note.clone() },

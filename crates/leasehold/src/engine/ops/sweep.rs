@@ -133,7 +133,7 @@ impl<'a> Sweep<'a> {
             Pass::Expired => LockName::parse("lh:sweep")?,
             Pass::History => self.engine.shared.sweeps.retention.name("lh:prune")?,
         };
-        let stored = self.request(self.ledger.marks(MarkerKind::Job, &name)).await?;
+        let stored = self.request(self.ledger.markers(MarkerKind::Job, &name)).await?;
         let started = clock.now();
         let mut seen = BTreeSet::new();
         let mut position = Some(stored.first().map(|marker| marker.text.clone()).unwrap_or_default());

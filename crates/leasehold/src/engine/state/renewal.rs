@@ -12,7 +12,7 @@ use crate::engine::options::Validity;
 pub(crate) struct RenewalState {
     pub(crate) claim_id: ClaimId,
     /// The sequence number of the claim's mode.
-    pub(crate) reshape: u32,
+    pub(crate) mode_sequence: u32,
     pub(crate) record: Record,
     /// When the granted claim was sent.
     pub(crate) since: BootTime,
@@ -35,7 +35,7 @@ impl RenewalState {
     pub(crate) fn begun(claim: &Claim, Validity { sent, ttl }: Validity) -> Self {
         Self {
             claim_id: claim.id,
-            reshape: claim.reshape,
+            mode_sequence: claim.mode_sequence,
             record: Record::Kept,
             since: sent,
             granted: ttl,

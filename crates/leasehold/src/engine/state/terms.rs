@@ -34,12 +34,21 @@ impl Terms {
     /// Returns whether these terms can be used for a lease with this claim, these limits and this note.
     pub(crate) fn describe(&self, claim: &Claim, limits: Limits, note: &Note) -> bool {
         let Claim {
-            owner, share, turn, ttl, note: claim_note, anchored, aftermath, succeeds, tokens, ..
+            owner,
+            lock_mode,
+            queue_policy,
+            ttl,
+            note: claim_note,
+            anchored,
+            lock_delay,
+            succeeds,
+            tokens,
+            ..
         } = claim;
         let ours = &self.claim;
-        (share, turn, ttl, anchored, tokens)
-            == (&ours.share, &ours.turn, &ours.ttl, &ours.anchored, &ours.tokens)
-            && (aftermath, succeeds, claim_note) == (&ours.aftermath, &ours.succeeds, &ours.note)
+        (lock_mode, queue_policy, ttl, anchored, tokens)
+            == (&ours.lock_mode, &ours.queue_policy, &ours.ttl, &ours.anchored, &ours.tokens)
+            && (lock_delay, succeeds, claim_note) == (&ours.lock_delay, &ours.succeeds, &ours.note)
             && (limits, note) == (self.limits, &self.note)
             && Arc::ptr_eq(owner, &ours.owner)
     }

@@ -67,7 +67,7 @@ async fn read_job(ledger: &dyn Ledger, name: &LockName) -> Result<Stored> {
         if entry.definition.as_ref().is_some_and(has_no_period) {
             return Ok((entry, Vec::new()));
         }
-        Ok((entry, ledger.marks(MarkerKind::Once, name).await?))
+        Ok((entry, ledger.markers(MarkerKind::Once, name).await?))
     };
     let ((entry, mut markers), records) =
         try_join(entry_and_markers, ledger.records(Some(name), RecordId(0), WINDOW)).await?;

@@ -78,7 +78,11 @@ impl AsyncLedger<Past> for ReadPast {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Past>> {
         Box::pin(async move {
             let entry = async {
-                if self.is_listed { ledger.marks(MarkerKind::Job, &self.name).await } else { Ok(Vec::new()) }
+                if self.is_listed {
+                    ledger.markers(MarkerKind::Job, &self.name).await
+                } else {
+                    Ok(Vec::new())
+                }
             };
             let (records, entry) = join(ledger.records(Some(&self.name), RecordId(0), WINDOW), entry).await;
             let mut errors = records.as_ref().err().into_iter().chain(entry.as_ref().err());
@@ -267,7 +271,7 @@ impl AsyncLedger<bool> for Stamp {
         Box::pin(async move {
             let Self(stamp) = self;
             // Read first, to avoid a write if it exists.
-            let exists = ledger.marks(stamp.kind, &stamp.name).await?.iter().any(|it| it.key == stamp.key);
+            let exists = ledger.markers(stamp.kind, &stamp.name).await?.iter().any(|it| it.key == stamp.key);
             Ok(!exists && ledger.mark(&stamp).await? == MarkerOutcome::Made)
         })
     }

@@ -128,7 +128,7 @@ impl Scheduler {
 /// Makes the try that a loop has offered in another process, unless the loop takes it back.
 async fn launch(firing_loop: &mut FiringLoop, mut firing: Firing, launcher: &impl Launcher) {
     let Some(turn) = take_turn(firing_loop, launcher).await else { return };
-    let can_take_over = launcher.can_take_over() && firing_loop.shared.client.capabilities().succession;
+    let can_take_over = launcher.can_take_over() && firing_loop.shared.client.capabilities().transfer;
     if !firing_loop.may_start(Event::Launching { can_take_over }).await {
         return;
     }

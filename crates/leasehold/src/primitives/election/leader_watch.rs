@@ -133,6 +133,6 @@ async fn follow(engine: Rc<Engine>, name: LockName, sender: watch::Sender<Observ
 }
 
 fn leader(engine: &Engine, snapshot: &Snapshot) -> Option<Holder> {
-    let mut holders = snapshot.holders.iter().filter(|entry| entry.share == LockMode::EXCLUSIVE);
+    let mut holders = snapshot.holders.iter().filter(|entry| entry.lock_mode == LockMode::EXCLUSIVE);
     holders.find_map(|entry| Holder::of(entry, &engine.shared.owner))
 }

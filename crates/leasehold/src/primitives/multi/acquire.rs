@@ -123,7 +123,7 @@ impl MultiAcquire<'_> {
     }
 
     async fn acquire_all(&self, held: &mut Vec<Lease>) -> Result<(), Stopped> {
-        let mut atomic = self.client.capabilities().together;
+        let mut atomic = self.client.capabilities().atomic_batch;
         while held.len() < self.options.len() {
             let rest = &self.options[held.len()..];
             // Wait for the locks one at a time up to the busy one, then try the rest atomically again.

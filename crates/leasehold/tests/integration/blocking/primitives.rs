@@ -21,7 +21,7 @@ fn upgrade_and_downgrade() {
     assert!(lease.try_upgrade().unwrap().is_none());
     reader.release().unwrap();
     assert!(lease.upgrade().unwrap() > before);
-    assert_eq!(lease.share(), LockMode::EXCLUSIVE);
+    assert_eq!(lease.lock_mode(), LockMode::EXCLUSIVE);
     assert!(config.read().try_acquire().unwrap().is_none());
     lease.downgrade().unwrap();
     config.read().acquire_within(LONG_WAIT).unwrap().release().unwrap();

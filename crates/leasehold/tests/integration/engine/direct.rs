@@ -135,9 +135,9 @@ fn an_observer_sees_direct_requests_and_does_not_turn_them_off() {
     let is_complete = matches!(
         events[..],
         [
-            Event::Asked { op: Op::Claim, .. },
+            Event::Request { op: Op::Claim, .. },
             Event::Acquired { .. },
-            Event::Asked { op: Op::Release, .. },
+            Event::Request { op: Op::Release, .. },
             Event::Released { .. }
         ]
     );

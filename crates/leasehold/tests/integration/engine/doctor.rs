@@ -22,6 +22,6 @@ async fn a_broken_feature_is_reported_and_nothing_is_left() {
         assert_eq!(problems.map(|check| (check.name, check.health)).collect::<Vec<_>>(), expected);
         assert_eq!(store.store().list("", None).await.unwrap(), []);
         let name = LockName::parse("leasehold-doctor").unwrap();
-        assert_eq!(store.store().ledger().unwrap().marks(MarkerKind::Once, &name).await.unwrap(), []);
+        assert_eq!(store.store().ledger().unwrap().markers(MarkerKind::Once, &name).await.unwrap(), []);
     }
 }

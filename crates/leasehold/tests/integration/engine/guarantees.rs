@@ -86,7 +86,7 @@ async fn tokens_rise_with_each_local_handoff() {
     );
     let handed = log.count(|event| matches!(event, Event::Released { handed_on: true, .. }));
     assert!(handed >= 25, "expected mostly local handoffs, got {handed}");
-    let claims = log.count(|event| matches!(event, Event::Asked { op: leasehold::Op::Claim, .. }));
+    let claims = log.count(|event| matches!(event, Event::Request { op: leasehold::Op::Claim, .. }));
     assert!(claims <= 25, "{claims} claims for 50 tenures");
 }
 

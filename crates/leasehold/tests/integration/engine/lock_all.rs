@@ -42,7 +42,7 @@ impl leasehold_core::wrapper::Wrapper for Batching {
     }
 
     fn capabilities(&self) -> Capabilities {
-        Capabilities { together: self.1 != BatchSupport::Unsupported, ..self.0.capabilities() }
+        Capabilities { atomic_batch: self.1 != BatchSupport::Unsupported, ..self.0.capabilities() }
     }
 
     async fn claim_all(&self, claims: &[Claim]) -> leasehold::Result<BatchResult> {

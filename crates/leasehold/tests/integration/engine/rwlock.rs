@@ -61,7 +61,7 @@ async fn readers_share_and_writer_excludes() {
     let readers =
         [clients.here.read().acquire().await.unwrap(), clients.there.read().acquire().await.unwrap()];
     assert_ne!(readers[0].token(), readers[1].token());
-    assert_eq!(readers[0].share(), LockMode::SHARED);
+    assert_eq!(readers[0].lock_mode(), LockMode::SHARED);
     assert!(clients.here.write().try_acquire().await.unwrap().is_none());
     assert!(clients.client.lock("x").try_acquire().await.unwrap().is_none(), "a mutex excludes readers");
     for reader in readers {
@@ -113,9 +113,12 @@ async fn upgrade_waits_for_readers_and_gets_a_new_token() {
     let (token, lease) = sim.until(upgrade).await.unwrap();
     let token = token.unwrap();
     assert!(token > before, "an upgrade must get a new token");
-    assert_eq!((lease.token(), lease.check().unwrap(), lease.share()), (token, token, LockMode::EXCLUSIVE));
     assert_eq!(
-        clients.log.count(|event| matches!(event, Event::Reshaped { token: new, .. } if *new == token)),
+        (lease.token(), lease.check().unwrap(), lease.lock_mode()),
+        (token, token, LockMode::EXCLUSIVE)
+    );
+    assert_eq!(
+        clients.log.count(|event| matches!(event, Event::Converted { token: new, .. } if *new == token)),
         1
     );
     // Renewals, including one already in flight, keep the lease exclusive.
@@ -124,7 +127,10 @@ async fn upgrade_waits_for_readers_and_gets_a_new_token() {
     sim.advance(DEFAULT_TTL).await;
     assert!(renewals() >= renewed + 2, "the lease is renewed");
     let snapshot = clients.other.inspect("x").await.unwrap();
-    assert_eq!((snapshot.holders[0].token, snapshot.holders[0].share), (Some(token), LockMode::EXCLUSIVE));
+    assert_eq!(
+        (snapshot.holders[0].token, snapshot.holders[0].lock_mode),
+        (Some(token), LockMode::EXCLUSIVE)
+    );
     assert!(!clients.lets_readers_in().await);
     let ticket = lease.ticket().await.unwrap();
     assert_eq!(ticket.token(), token, "the ticket has the new token");
@@ -188,7 +194,7 @@ async fn upgrade_timeout_names_the_reader_and_cancels() {
     assert!(clients.lets_readers_in().await, "new readers get in");
     assert_eq!(lease.try_upgrade().await.unwrap(), None);
     assert!(clients.lets_readers_in().await, "a failed try leaves no pending upgrade");
-    assert_eq!((lease.check().unwrap(), lease.share()), (before, LockMode::UPGRADEABLE));
+    assert_eq!((lease.check().unwrap(), lease.lock_mode()), (before, LockMode::UPGRADEABLE));
     reader.release().await.unwrap();
     let token = lease.try_upgrade().await.unwrap().expect("nobody else reads");
     assert_eq!(lease.upgrade().await.unwrap(), token, "upgrading a writer changes nothing");
@@ -234,13 +240,13 @@ async fn upgrade_does_not_recreate_a_lost_lease() {
         name: ticket.name().clone(),
         id: entry.id,
         owner: entry.owner.into(),
-        share: LockMode::EXCLUSIVE,
-        reshape: 0,
-        turn: leasehold_core::QueuePolicy::Fifo,
+        lock_mode: LockMode::EXCLUSIVE,
+        mode_sequence: 0,
+        queue_policy: leasehold_core::QueuePolicy::Fifo,
         ttl: entry.ttl,
         note: entry.note,
         anchored: false,
-        aftermath: leasehold_core::LockDelay::NONE,
+        lock_delay: leasehold_core::LockDelay::NONE,
         succeeds: Some(entry.id),
         tokens: 1,
         seen: None,
@@ -265,7 +271,7 @@ async fn a_downgrade_keeps_the_token_and_lets_readers_in() {
     writer.downgrade().await.unwrap();
     assert!(clients.lets_readers_in().await);
     assert!(clients.there.write().try_acquire().await.unwrap().is_none());
-    assert_eq!((writer.check().unwrap(), writer.share()), (token, LockMode::SHARED));
+    assert_eq!((writer.check().unwrap(), writer.lock_mode()), (token, LockMode::SHARED));
     writer.downgrade().await.expect("downgrading a reader changes nothing");
     assert!(matches!(writer.upgrade().await, Err(Error::Config(_))), "the lease is not upgradeable");
     let renewals = || clients.log.count(|event| matches!(event, Event::Renewed { .. }));
@@ -279,11 +285,11 @@ async fn a_downgrade_keeps_the_token_and_lets_readers_in() {
     let mut lease = clients.here.upgradeable().acquire().await.unwrap();
     let first = lease.upgrade().await.unwrap();
     lease.downgrade().await.unwrap();
-    assert_eq!((lease.share(), lease.token()), (LockMode::UPGRADEABLE, first));
+    assert_eq!((lease.lock_mode(), lease.token()), (LockMode::UPGRADEABLE, first));
     assert!(lease.upgrade().await.unwrap() > first, "each upgrade gets a new token");
     lease.downgrade().await.unwrap();
     lease.downgrade().await.unwrap();
-    assert_eq!(lease.share(), LockMode::SHARED);
+    assert_eq!(lease.lock_mode(), LockMode::SHARED);
     assert!(clients.there.upgradeable().try_acquire().await.unwrap().is_some());
 }
 
@@ -317,7 +323,7 @@ async fn conversions_retry_lost_replies() {
     assert_eq!(held().await.token, Some(token), "the lease was upgraded once");
     clients.store.next(Op::Claim, InjectedFault::ReplyLost, 3);
     sim.until(lease.downgrade()).await.unwrap();
-    assert_eq!((held().await.token, held().await.share), (Some(token), LockMode::UPGRADEABLE));
+    assert_eq!((held().await.token, held().await.lock_mode), (Some(token), LockMode::UPGRADEABLE));
     lease.release().await.unwrap();
 }
 
@@ -369,8 +375,8 @@ async fn late_downgrade_request_is_ignored() {
     // The retry, in the background, gets a response while the first request is still in flight.
     assert!(lease.downgrade().await.unwrap_err().outcome_unknown());
     sleep(secs(1)).await;
-    let share = store.inspect(lease.name()).await.unwrap().holders[0].share;
-    assert_eq!(share, LockMode::UPGRADEABLE, "the downgrade is repeated");
+    let lock_mode = store.inspect(lease.name()).await.unwrap().holders[0].lock_mode;
+    assert_eq!(lock_mode, LockMode::UPGRADEABLE, "the downgrade is repeated");
     lease.upgrade().await.unwrap();
     store.deliver().await;
     assert!(
@@ -407,7 +413,7 @@ async fn conversions_under_store_failure() {
         assert!(matches!(error, Error::Store(_)), "{fault:?}: {error}");
         let error = sim.until(lease.upgrade_within(ms(30))).await.unwrap_err();
         assert!(matches!(error, Error::Store(_) | Error::TimedOut { .. }), "{fault:?}: {error}");
-        assert_eq!((lease.check().unwrap(), lease.share()), (before, LockMode::UPGRADEABLE));
+        assert_eq!((lease.check().unwrap(), lease.lock_mode()), (before, LockMode::UPGRADEABLE));
         clients.store.heal();
         sim.advance(DEFAULT_TIMEOUT * 2).await;
         assert!(clients.lets_readers_in().await, "the upgrade is cancelled in the store");
@@ -415,7 +421,7 @@ async fn conversions_under_store_failure() {
     sim.until(lease.upgrade()).await.unwrap();
     clients.store.always(Op::Claim, InjectedFault::Refused);
     assert!(matches!(sim.until(lease.downgrade()).await, Err(Error::Store(_))));
-    assert_eq!(lease.share(), LockMode::UPGRADEABLE, "a downgrade takes effect locally at once");
+    assert_eq!(lease.lock_mode(), LockMode::UPGRADEABLE, "a downgrade takes effect locally at once");
     clients.store.heal();
     sim.advance(DEFAULT_TIMEOUT * 2).await;
     assert!(clients.lets_readers_in().await, "the downgrade continues in the background");
@@ -438,13 +444,13 @@ async fn cancelled_upgrade_unblocks_readers() {
                     _ => poll_and_drop(&sim, steps, lease.try_upgrade()).await.is_some(),
                 };
                 // If the upgrade completed, the lease is exclusive.
-                if completed && lease.share() == LockMode::EXCLUSIVE {
+                if completed && lease.lock_mode() == LockMode::EXCLUSIVE {
                     lease.downgrade().await.unwrap();
                 }
                 settle(&sim).await;
                 assert!(clients.lets_readers_in().await, "new readers get in");
                 assert!(lease.check().unwrap() >= before);
-                assert_eq!(lease.share(), LockMode::UPGRADEABLE);
+                assert_eq!(lease.lock_mode(), LockMode::UPGRADEABLE);
                 lease.release().await.unwrap();
                 drop(reader);
                 settle(&sim).await;

@@ -100,8 +100,8 @@ impl Ledger for Link {
         self.site.store.mark(mark).await
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        self.site.store.marks(kind, name).await
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+        self.site.store.markers(kind, name).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
@@ -284,7 +284,7 @@ async fn turn_from_before_a_backward_clock_step_is_ignored() {
     write(&client, 128).await;
     sleep(secs(5)).await;
     assert_eq!(site.expired(), 0);
-    assert_eq!(site.store.marks(turn.kind, &turn.name).await.unwrap()[0].key, "8");
+    assert_eq!(site.store.markers(turn.kind, &turn.name).await.unwrap()[0].key, "8");
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]

@@ -76,9 +76,9 @@ impl Ledger for Serial {
         self.serve().await.mark(mark).await
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         self.1.reads.fetch_add(1, Ordering::SeqCst);
-        self.serve().await.marks(kind, name).await
+        self.serve().await.markers(kind, name).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {

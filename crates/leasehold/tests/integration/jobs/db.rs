@@ -97,7 +97,7 @@ async fn run(job: &Job, shop: &mut Shop) -> &'static str {
 }
 
 async fn lose_markers(world: &World, of: &str) {
-    for marker in world.store.marks(MarkerKind::Once, &name(of)).await.unwrap() {
+    for marker in world.store.markers(MarkerKind::Once, &name(of)).await.unwrap() {
         world.store.unmark(marker.kind, &marker.name, &marker.key).await.unwrap();
     }
 }

@@ -72,7 +72,7 @@ async fn a_result_lasts_a_day_and_leaves_no_record() {
     assert_eq!(call(&charge, 5).await.unwrap(), 5);
     assert!(world.records("a").await.is_empty());
     assert!(world.listed().await.is_empty());
-    assert_eq!(world.store.marks(MarkerKind::Job, &name("a")).await.unwrap(), []);
+    assert_eq!(world.store.markers(MarkerKind::Job, &name("a")).await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn another_fingerprint_is_refused_and_only_its_hash_is_stored() {
     assert_eq!(call(&charge.clone().fingerprint("49.90 EUR"), 2).await.unwrap(), 1);
     assert_eq!(call(&charge, 2).await.unwrap(), 1);
     assert_eq!(call(&charge.fingerprint("4.99 EUR"), 2).await.unwrap_err().code(), Code::FINGERPRINT);
-    let markers = world.store.marks(MarkerKind::Once, &name("a")).await.unwrap();
+    let markers = world.store.markers(MarkerKind::Once, &name("a")).await.unwrap();
     assert!(!markers[0].text.contains("EUR"), "{markers:?}");
 }
 

@@ -111,7 +111,7 @@ impl Fleet {
 
     async fn key_of_definition(&self) -> String {
         let store = self.sim.faults(&self.sim.host("reader"));
-        let facts = store.ledger().unwrap().marks(MarkerKind::Job, &name("report")).await.unwrap();
+        let facts = store.ledger().unwrap().markers(MarkerKind::Job, &name("report")).await.unwrap();
         facts.into_iter().find(|marker| marker.text.contains(r#""fact":"known""#)).unwrap().key
     }
 

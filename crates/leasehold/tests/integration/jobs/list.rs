@@ -63,7 +63,7 @@ async fn a_job_that_always_fails_is_overdue_and_its_entry_stays_small() {
     }
     assert!(world.job().await.last_failure.unwrap().reason.unwrap().ends_with("ParseIntError"));
     // Three facts, and the failure that the last one has replaced.
-    assert_eq!(world.store.marks(MarkerKind::Job, &name("a")).await.unwrap().len(), 4);
+    assert_eq!(world.store.markers(MarkerKind::Job, &name("a")).await.unwrap().len(), 4);
 }
 
 #[tokio::test]

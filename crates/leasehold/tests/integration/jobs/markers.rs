@@ -19,7 +19,7 @@ use crate::support::{is_free, ms, secs};
 type Done = Result<u32, String>;
 
 pub(super) async fn marks(store: &dyn Store, name: &str) -> usize {
-    store.ledger().unwrap().marks(MarkerKind::Once, &LockName::parse(name).unwrap()).await.unwrap().len()
+    store.ledger().unwrap().markers(MarkerKind::Once, &LockName::parse(name).unwrap()).await.unwrap().len()
 }
 
 #[tokio::test]

@@ -67,7 +67,7 @@ struct OldEnd {
 impl Timeline {
     async fn facts(&self) -> Vec<Marker> {
         let store = self.fleet.sim.faults(&self.fleet.sim.host("old"));
-        store.ledger().unwrap().marks(MarkerKind::Job, &name("report")).await.unwrap()
+        store.ledger().unwrap().markers(MarkerKind::Job, &name("report")).await.unwrap()
     }
 
     /// Replaces each fact with what that release would have written, and returns the kinds of the facts.

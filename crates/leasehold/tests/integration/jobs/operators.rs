@@ -169,7 +169,11 @@ async fn the_skips_of_a_long_pause_do_not_pile_up() {
     assert_eq!(fleet.succeed(job, HOUR).await, []);
     let store = fleet.sim.faults(&fleet.sim.host("ops")).store().clone();
     // The name has the hash of "report".
-    let skips =
-        store.ledger().unwrap().marks(MarkerKind::Once, &name("lh:attempts:adae49645df2840b")).await.unwrap();
+    let skips = store
+        .ledger()
+        .unwrap()
+        .markers(MarkerKind::Once, &name("lh:attempts:adae49645df2840b"))
+        .await
+        .unwrap();
     assert!((1..=3).contains(&skips.len()), "{skips:?}");
 }

@@ -14,7 +14,7 @@ use super::{DAY, HOUR, MINUTE, World, label, name, succeed};
 impl World {
     /// Returns the keys of the markers of the job `db`, in order.
     async fn marker_keys(&self) -> Vec<String> {
-        let markers = self.store.marks(MarkerKind::Once, &name("db")).await.unwrap();
+        let markers = self.store.markers(MarkerKind::Once, &name("db")).await.unwrap();
         let mut keys: Vec<_> = markers.into_iter().map(|marker| marker.key).collect();
         keys.sort();
         keys
@@ -22,7 +22,7 @@ impl World {
 
     /// Stores the second marker that 0.1.6 writes beside the only marker of `db`. `fields` differ from the first one's.
     async fn add_second_marker(&self, key: &str, fields: Value) {
-        let [first] = self.store.marks(MarkerKind::Once, &name("db")).await.unwrap().try_into().unwrap();
+        let [first] = self.store.markers(MarkerKind::Once, &name("db")).await.unwrap().try_into().unwrap();
         let mut text: BTreeMap<String, Value> = serde_json::from_str(&first.text).unwrap();
         text.extend(fields.as_object().unwrap().clone());
         let text = serde_json::to_string(&text).unwrap();

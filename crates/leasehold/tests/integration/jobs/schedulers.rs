@@ -41,12 +41,12 @@ impl Ledger for Restricted {
         self.store.mark(marker).await
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         self.reads.fetch_add(1, Ordering::SeqCst);
         if name.as_str() == SHOP {
             return Err(StoreError::new(StoreErrorKind::Denied, Op::Ledger, "memory:").into());
         }
-        self.store.marks(kind, name).await
+        self.store.markers(kind, name).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {

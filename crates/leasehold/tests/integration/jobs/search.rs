@@ -52,11 +52,11 @@ impl Ledger for Counted {
         self.store.mark(marker).await
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         if kind == MarkerKind::Job {
             refuse_if(&self.hides_list)?;
         }
-        self.store.marks(kind, name).await
+        self.store.markers(kind, name).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {
@@ -160,7 +160,7 @@ async fn a_job_that_the_index_has_lost_returns_when_a_reader_names_it() {
     succeed(&world.client.job("a").period("daily")).await;
     for part in 0..16 {
         let index = name(&format!("lh:jobs:{part:x}"));
-        for marker in world.store.marks(MarkerKind::Job, &index).await.unwrap() {
+        for marker in world.store.markers(MarkerKind::Job, &index).await.unwrap() {
             world.store.unmark(MarkerKind::Job, &index, &marker.key).await.unwrap();
         }
     }

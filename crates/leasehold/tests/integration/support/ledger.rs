@@ -54,12 +54,12 @@ impl Ledger for LedgerFaults {
         self.send(self.target().mark(mark)).await
     }
 
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
-        self.send(self.target().marks(kind, name)).await
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+        self.send(self.target().markers(kind, name)).await
     }
 
-    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
-        self.send(self.target().marks_with_key(kind, name, key)).await
+    async fn markers_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+        self.send(self.target().markers_with_key(kind, name, key)).await
     }
 
     async fn unmark(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<bool> {

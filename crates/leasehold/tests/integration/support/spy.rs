@@ -71,7 +71,7 @@ impl leasehold_core::wrapper::Wrapper for Spy {
 impl Direct for Spy {
     fn claim(&self, claim: &Claim, _: Duration) -> Option<Result<(Grant, ServerTime)>> {
         self.log("direct claim", 1);
-        let claim = Claim { turn: QueuePolicy::Now, ..claim.clone() };
+        let claim = Claim { queue_policy: QueuePolicy::Now, ..claim.clone() };
         match pollster::block_on(Store::claim(&self.faults, &claim, ClaimKind::Ordinary)) {
             Ok(ClaimStatus { state: State::Granted(grant), server_time, .. }) => {
                 Some(Ok((grant, server_time?)))

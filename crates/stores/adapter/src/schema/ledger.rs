@@ -75,11 +75,11 @@ pub(crate) struct StoredRecord {
 
 impl StoredRecord {
     pub(crate) fn new(record: &Record, id: u64) -> Self {
-        Self { id, kind: record.kind.word().to_owned(), by: record.by.clone(), text: record.text.clone() }
+        Self { id, kind: record.kind.as_str().to_owned(), by: record.by.clone(), text: record.text.clone() }
     }
 
     pub(crate) fn kind(&self) -> Option<RecordKind> {
-        RecordKind::of_word(&self.kind)
+        RecordKind::parse(&self.kind)
     }
 
     /// Returns the bytes that it takes in a document.

@@ -43,7 +43,8 @@ struct Claim {
     note: String,
     mode: (u32, u32),
     wanted: Option<(u32, u32)>,
-    reshape: u32,
+    #[serde(rename = "reshape")]
+    mode_sequence: u32,
     #[serde(with = "Policy")]
     policy: QueuePolicy,
     ttl: u64,
@@ -83,15 +84,15 @@ struct Cooldown {
 
 impl Lock {
     pub(crate) fn of(queue: &Queue, counter: Counter) -> Self {
-        let Queue { members, shut, tombstones, version } = queue;
+        let Queue { members, cooldown, tombstones, version } = queue;
         let excess = tombstones.iter().count().saturating_sub(MAX_TOMBSTONES);
-        let cooldown =
+        let encode =
             |it: &StoredCooldown| Cooldown { until: micros(it.until), by: who(&it.by), note: text(&it.note) };
         Self {
             version: *version,
             token: counter.last,
             claims: members.iter().map(Claim::of).collect(),
-            cooldown: shut.as_ref().map(cooldown),
+            cooldown: cooldown.as_ref().map(encode),
             spent: tombstones.iter().skip(excess).map(|(id, until)| (hex_id(id), micros(until))).collect(),
             own_renewed: None,
             own_cooldown_end: None,
@@ -109,7 +110,7 @@ impl Lock {
             let members = self.claims.iter().map(Claim::to_entry).collect::<Option<_>>()?;
             let mut queue = Queue { members, version: self.version, ..Queue::default() };
             if let Some(Cooldown { until, by, note }) = &self.cooldown {
-                queue.shut = Some(StoredCooldown {
+                queue.cooldown = Some(StoredCooldown {
                     until: time(*until),
                     by: owner(by),
                     note: Note::parse(note).ok()?,
@@ -153,7 +154,7 @@ impl Claim {
         let grant = |held: &Held| Grant {
             token: held.token.get(),
             first: held.first.get(),
-            tokens: held.run,
+            tokens: held.tokens,
             since: micros(held.since),
             renewals: held.renewals,
             tenure: held.tenure,
@@ -163,13 +164,13 @@ impl Claim {
             id: hex_id(entry.id),
             owner: who(&entry.owner),
             note: text(&entry.note),
-            mode: parts(entry.share),
-            wanted: entry.wanted.map(parts),
-            reshape: entry.reshape,
-            policy: entry.turn,
+            mode: parts(entry.lock_mode),
+            wanted: entry.upgrade_to.map(parts),
+            mode_sequence: entry.mode_sequence,
+            policy: entry.queue_policy,
             ttl: span(entry.ttl),
-            delay: (span(entry.aftermath.delay), span(entry.aftermath.at_least)),
-            place: entry.place,
+            delay: (span(entry.lock_delay.delay), span(entry.lock_delay.at_least)),
+            place: entry.position,
             since: micros(entry.since),
             renewed: micros(entry.renewed),
             until: micros(entry.until),
@@ -179,11 +180,11 @@ impl Claim {
 
     fn to_entry(&self) -> Option<QueueEntry> {
         let held = |grant: &Grant| {
-            let Grant { token, first, tokens: run, since, renewals, tenure } = *grant;
+            let Grant { token, first, tokens, since, renewals, tenure } = *grant;
             Some(Held {
                 token: Token::new(token)?,
                 first: Token::new(first)?,
-                run,
+                tokens,
                 since: time(since),
                 renewals,
                 tenure,
@@ -196,20 +197,20 @@ impl Claim {
         Some(QueueEntry {
             id: id(&self.id)?,
             owner: owner(&self.owner),
-            share: mode(self.mode)?,
-            wanted: self.wanted.map_or(Some(None), |wanted| mode(wanted).map(Some))?,
-            reshape: self.reshape,
-            turn: self.policy,
+            lock_mode: mode(self.mode)?,
+            upgrade_to: self.wanted.map_or(Some(None), |wanted| mode(wanted).map(Some))?,
+            mode_sequence: self.mode_sequence,
+            queue_policy: self.policy,
             ttl,
-            aftermath: LockDelay { delay, at_least },
+            lock_delay: LockDelay { delay, at_least },
             note: Note::parse(&self.note).ok()?,
-            place: self.place,
+            position: self.place,
             since: time(self.since),
             until: time(self.until),
             renewed: time(self.renewed),
             held: self.grant.as_ref().map_or(Some(None), |grant| held(grant).map(Some))?,
             anchored: false,
-            life: None,
+            liveness_id: None,
         })
     }
 }

@@ -120,7 +120,7 @@ impl View {
             })
         };
         let holder = foreign.map(|_| Holder::Foreign).or_else(|| queue.members.iter().find_map(own));
-        let is_active = holder.is_some() || !queue.members.is_empty() || queue.shut.is_some();
+        let is_active = holder.is_some() || !queue.members.is_empty() || queue.cooldown.is_some();
         Some(Write {
             text: schema::encode(&lock, self.at.boot),
             holder: holder.unwrap_or(Holder::Nobody),

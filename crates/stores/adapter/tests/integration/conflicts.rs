@@ -13,7 +13,7 @@ use super::slow::client;
 use super::{SECOND, claim, granted, name};
 
 fn waiter() -> Claim {
-    Claim { turn: QueuePolicy::Fifo, ..claim() }
+    Claim { queue_policy: QueuePolicy::Fifo, ..claim() }
 }
 
 #[tokio::test(start_paused = true)]

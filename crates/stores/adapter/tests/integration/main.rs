@@ -40,13 +40,13 @@ fn claim() -> Claim {
         name: name(),
         id: ClaimId::random().unwrap(),
         owner: Arc::default(),
-        share: LockMode::EXCLUSIVE,
-        reshape: 0,
-        turn: QueuePolicy::Now,
+        lock_mode: LockMode::EXCLUSIVE,
+        mode_sequence: 0,
+        queue_policy: QueuePolicy::Now,
         ttl: TTL,
         note: Note::NONE,
         anchored: false,
-        aftermath: LockDelay::NONE,
+        lock_delay: LockDelay::NONE,
         succeeds: None,
         tokens: 1,
         seen: None,
@@ -199,7 +199,7 @@ async fn waiters_keep_their_places_without_rewriting_the_lock() {
     let held = claim();
     let client = client(&map);
     let revision = || map.data.lock().unwrap().revision;
-    let waiters = [(); 6].map(|()| Claim { turn: QueuePolicy::Fifo, ..claim() });
+    let waiters = [(); 6].map(|()| Claim { queue_policy: QueuePolicy::Fifo, ..claim() });
     let queued = async || client.inspect(&name()).await.unwrap().waiters.len();
     granted(&client, &held).await;
     for round in 0..10 {
@@ -228,7 +228,7 @@ async fn waiters_keep_their_places_without_rewriting_the_lock() {
 async fn a_refresh_from_before_a_clock_step_never_shortens_a_lease() {
     let map = database(Timing::StoreClock);
     let client = client(&map);
-    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim() };
+    let waiter = Claim { queue_policy: QueuePolicy::Fifo, ..claim() };
     granted(&client, &claim()).await;
     for _ in 0..2 {
         client.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
@@ -306,7 +306,7 @@ async fn oversized_markers_are_refused_and_history_stays_within_its_limit() {
     };
     client.mark(&marker("1")).await.unwrap();
     assert_eq!(client.mark(&marker("2")).await.unwrap_err().code(), Code::FULL);
-    assert_eq!(client.marks(MarkerKind::Once, &name()).await.unwrap().len(), 1);
+    assert_eq!(client.markers(MarkerKind::Once, &name()).await.unwrap().len(), 1);
 
     let record =
         |size| Record { kind: RecordKind::Run, name: name(), by: by.clone(), text: "x".repeat(size), age };

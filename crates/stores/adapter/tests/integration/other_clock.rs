@@ -102,10 +102,10 @@ async fn a_wrong_server_changes_no_markers_lifetime() {
                 let client = through(&database, reader);
                 database.map.clock.advance(MINUTE - SECOND);
                 assert_eq!(client.sweep("markers:", false).await.unwrap().removed, 0);
-                let found = client.marks(kind, &name()).await.unwrap();
+                let found = client.markers(kind, &name()).await.unwrap();
                 assert!(matches!(&found[..], [it] if it.lasting == SECOND), "{writer} {reader}: {found:?}");
                 database.map.clock.advance(SECOND);
-                assert_eq!(client.marks(kind, &name()).await.unwrap(), []);
+                assert_eq!(client.markers(kind, &name()).await.unwrap(), []);
             }
         }
     }
@@ -133,8 +133,8 @@ async fn a_wrong_server_changes_no_lock_delay() {
         for is_watched in [false, true] {
             let database = Flawed::new(Timing::CoarseClock);
             let delay = if is_watched { MINUTE } else { 5 * MINUTE };
-            let aftermath = LockDelay { delay, at_least: Duration::ZERO };
-            granted(&through(&database, writer), &Claim { aftermath, ..claim() }).await;
+            let lock_delay = LockDelay { delay, at_least: Duration::ZERO };
+            granted(&through(&database, writer), &Claim { lock_delay, ..claim() }).await;
             let client = through(&database, reader);
             if is_watched {
                 state(&client).await;
@@ -160,8 +160,8 @@ async fn a_client_that_is_far_ahead_prolongs_only_the_marker_of_finished_work() 
     database.map.clock.advance(MINUTE);
     let reader = database.client();
     assert!(is_granted(&reader).await);
-    assert_eq!(reader.marks(MarkerKind::Pause, &name()).await.unwrap(), []);
-    assert_eq!(reader.marks(MarkerKind::Once, &name()).await.unwrap().len(), 1);
+    assert_eq!(reader.markers(MarkerKind::Pause, &name()).await.unwrap(), []);
+    assert_eq!(reader.markers(MarkerKind::Once, &name()).await.unwrap().len(), 1);
 }
 
 /// A stored document may lack that time.

@@ -153,7 +153,10 @@ async fn a_slow_request_postpones_a_waiters_priority_by_its_own_duration() {
         database.flaws.lock().unwrap().write_delay = delay;
         granted(&client, &holder).await;
         database.flaws.lock().unwrap().write_delay = Duration::ZERO;
-        client.claim(&Claim { turn: QueuePolicy::Any, ..claim() }, ClaimKind::Ordinary).await.unwrap();
+        client
+            .claim(&Claim { queue_policy: QueuePolicy::Any, ..claim() }, ClaimKind::Ordinary)
+            .await
+            .unwrap();
         tokio::time::sleep(waited).await;
         client.release(&name(), holder.id, ReleaseMode::Open).await.unwrap();
         let newcomer = state(&database.client()).await;

@@ -114,7 +114,7 @@ async fn resume_at(
     refreshed_lease: &mut Option<EtcdLease>,
 ) -> Result<Step> {
     let ClaimRequest { claim, keys, own, started, kind, .. } = request;
-    if position.mode != claim.share || claim.aftermath != LockDelay::NONE {
+    if position.mode != claim.lock_mode || claim.lock_delay != LockDelay::NONE {
         return Ok(Step::Retry(None));
     }
     match (cx.waiters.state(&keys.queue, claim.id), position.lease) {
@@ -146,12 +146,12 @@ async fn evaluate(
 ) -> Result<Outcome> {
     let ClaimRequest { claim, keys, own, started, .. } = request;
     let Context { conn, claims, .. } = cx;
-    let is_try = claim.turn == QueuePolicy::Now;
+    let is_try = claim.queue_policy == QueuePolicy::Now;
     let mut try_guard = None;
     let mut has_lost_race = false;
     for attempt in 0..MAX_ATTEMPTS {
         let (ahead, position) = match view.find_claim(own, claim.id)? {
-            Some((_, entry, value)) if value.is_granted() && value.mode == claim.share => {
+            Some((_, entry, value)) if value.is_granted() && value.mode == claim.lock_mode => {
                 // A key that is on a holders' lease has its full TTL, which a move could shorten.
                 let waiting = claims
                     .get(claim.id)
@@ -171,7 +171,7 @@ async fn evaluate(
                 };
                 continue;
             }
-            Some((_, _, value)) if value.mode != claim.share => {
+            Some((_, _, value)) if value.mode != claim.lock_mode => {
                 return Ok(Err(Rejection::OtherShare { stands: value.mode }));
             }
             Some((index, entry, _)) => {
@@ -187,13 +187,13 @@ async fn evaluate(
                     };
                     lease = EntryLease::Own { refreshed: *started, term };
                 }
-                (index, Some(Position { mode: claim.share, created: entry.created, lease }))
+                (index, Some(Position { mode: claim.lock_mode, created: entry.created, lease }))
             }
             None if view.has_tombstone => return Ok(Ok(claim_status(claim.id, State::Spent))),
             None => (view.entries.len(), None),
         };
         let modes = view.modes(ahead);
-        if let Some(rejection) = mode_conflict(&modes, claim.share) {
+        if let Some(rejection) = mode_conflict(&modes, claim.lock_mode) {
             if position.is_some() {
                 // The conflicting claim arrived just before this one. A rejected claim must not stay in
                 // the queue.
@@ -201,7 +201,7 @@ async fn evaluate(
             }
             return Ok(Err(rejection));
         }
-        let admitted = admit(&modes, claim.share) == Verdict::Admit && view.no_cooldown();
+        let admitted = admit(&modes, claim.lock_mode) == Verdict::Admit && view.no_cooldown();
         if admitted && is_try && position.is_none() && try_guard.is_none() {
             let mutex = cx.tries.mutex(&claim.name);
             try_guard = mutex.clone().try_lock_owned().ok();
@@ -256,7 +256,7 @@ async fn register_waiter(
 ) -> Result<ClaimStatus> {
     let ClaimRequest { claim, keys, own, .. } = request;
     let key = is_queued.then(|| own.key.clone());
-    cx.waiters.register(&keys.queue, claim.id, Waiter::new(view, key, ahead, claim.share));
+    cx.waiters.register(&keys.queue, claim.id, Waiter::new(view, key, ahead, claim.lock_mode));
     let state = match active_cooldown(&cx.conn, view).await? {
         Some(cooldown) => State::Closed(cooldown),
         None => State::Waiting { ahead: u32::try_from(ahead).ok(), retry_after: None },
@@ -381,7 +381,7 @@ async fn acquire_queued(
     let short = !is_woken && request.kind.allowance().is_zero();
     let lease = async {
         let EtcdLease { id, ttl, term, .. } = match position.lease {
-            _ if is_woken && claim.aftermath == LockDelay::NONE && !claim.anchored => {
+            _ if is_woken && claim.lock_delay == LockDelay::NONE && !claim.anchored => {
                 let shared = leases.for_holder(claim.ttl, Duration::ZERO).await?;
                 claims.update(claim.id, |local| local.shared_lease = Some(shared.id));
                 shared

@@ -34,10 +34,10 @@ pub(crate) async fn prepare_deferred_cooldowns(
     lease: i64,
     ttl: Duration,
 ) -> Result<DeferredCooldowns> {
-    let LockDelay { delay, at_least } = claim.aftermath;
+    let LockDelay { delay, at_least } = claim.lock_delay;
     let Context { conn, claims, .. } = cx;
     let mut deferred = DeferredCooldowns::default();
-    if claim.aftermath == LockDelay::NONE || fault!("etcd_skips_lock_delay") {
+    if claim.lock_delay == LockDelay::NONE || fault!("etcd_skips_lock_delay") {
         return Ok(deferred);
     }
     claims.update(claim.id, |local| local.has_deferred_leases = true);
@@ -72,8 +72,8 @@ pub(crate) async fn extend_deferred_cooldowns(
     own: &ClaimKeys,
     ttl: Duration,
 ) -> Result<DeferredCooldowns> {
-    let delayed = LockDelay { at_least: Duration::ZERO, ..claim.aftermath };
-    let claim = Claim { aftermath: delayed, ..claim.clone() };
+    let delayed = LockDelay { at_least: Duration::ZERO, ..claim.lock_delay };
+    let claim = Claim { lock_delay: delayed, ..claim.clone() };
     prepare_deferred_cooldowns(cx, &claim, keys, own, own.lease, ttl).await
 }
 

@@ -80,7 +80,7 @@ async fn extend_lease(cx: &Context, renew: &Renew, own: &ClaimKeys, slot: Slot) 
     if had_waiter_lease {
         // The key has moved to the full lease and kept its create revision, so the old lease has no keys.
         conn.revoke(own.waiter_lease).await?;
-        if claim.aftermath != LockDelay::NONE {
+        if claim.lock_delay != LockDelay::NONE {
             conn.revoke(own.short_delay_lease).await?;
         }
         claims.update(claim.id, |local| local.has_waiter_lease = false);

@@ -155,7 +155,7 @@ pub(crate) fn classify_cooldown_key(queue: &[u8], key: &[u8]) -> Option<Option<V
 /// Returns the key of a marker. Without `key`, returns the prefix of all markers of this kind and lock.
 pub(crate) fn marker_key(prefix: &str, kind: MarkerKind, name: &LockName, key: Option<&str>) -> Vec<u8> {
     let key = key.map(escape).unwrap_or_default();
-    format!("{prefix}{MARKER}{}/{}/{key}", kind.word(), escape(name.as_str())).into_bytes()
+    format!("{prefix}{MARKER}{}/{}/{key}", kind.as_str(), escape(name.as_str())).into_bytes()
 }
 
 /// Returns the key prefix of one lock's records, or of all records.

@@ -27,7 +27,7 @@ impl ClaimValue {
         Self {
             id: claim.id,
             tenure: 0,
-            mode: claim.share,
+            mode: claim.lock_mode,
             ttl: claim.ttl,
             held: Duration::ZERO,
             renewals: 0,

@@ -197,9 +197,9 @@ impl QueueEntry {
         Entry {
             id,
             owner,
-            share: mode,
-            wanted: None,
-            reshape: 0,
+            lock_mode: mode,
+            upgrade_to: None,
+            mode_sequence: 0,
             note,
             token,
             tenure,

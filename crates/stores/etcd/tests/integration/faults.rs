@@ -71,10 +71,10 @@ async fn externally_revoked_lease_is_suspected_at_once_and_lost() {
 async fn batch_cannot_turn_a_shared_lease_into_an_exclusive_one() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
-    let [reader, other_reader] = [(); 2].map(|()| Claim { share: LockMode::SHARED, ..claim("job") });
+    let [reader, other_reader] = [(); 2].map(|()| Claim { lock_mode: LockMode::SHARED, ..claim("job") });
     granted(&store, &reader).await;
     granted(&store, &other_reader).await;
-    let batch = [Claim { share: LockMode::EXCLUSIVE, ..reader }, claim("other")];
+    let batch = [Claim { lock_mode: LockMode::EXCLUSIVE, ..reader }, claim("other")];
     let error = store.claim_all(&batch).await.unwrap_err();
     assert!(error.to_string().contains("cannot become"), "{error}");
 }
@@ -108,12 +108,12 @@ async fn unreleased_lease_starts_its_cooldown() {
     let at_least = LockDelay { at_least: hour, ..LockDelay::NONE };
     let delay = LockDelay { delay: hour, ..LockDelay::NONE };
     for (name, lock_delay) in [("least", at_least), ("delay", delay)] {
-        let held = Claim { aftermath: lock_delay, ..claim(name) };
+        let held = Claim { lock_delay, ..claim(name) };
         let token = granted(&store, &held).await;
         assert!(matches!(renewed(&store, &held, token).await.unwrap(), Renewal::Kept { .. }));
         revoke(&server, name, token);
         let state = store
-            .claim(&Claim { turn: QueuePolicy::Now, ..claim(name) }, ClaimKind::Ordinary)
+            .claim(&Claim { queue_policy: QueuePolicy::Now, ..claim(name) }, ClaimKind::Ordinary)
             .await
             .unwrap()
             .state;
@@ -184,7 +184,7 @@ async fn names_with_a_common_prefix_are_separate_locks() {
     let store = open(&url(&server));
     for name in ["ab", "a", "a/b", "a:b", "a%2Fb"] {
         let state = store
-            .claim(&Claim { turn: QueuePolicy::Now, ..claim(name) }, ClaimKind::Ordinary)
+            .claim(&Claim { queue_policy: QueuePolicy::Now, ..claim(name) }, ClaimKind::Ordinary)
             .await
             .unwrap()
             .state;
@@ -220,12 +220,12 @@ async fn release_leaves_no_key_and_no_lease() {
     for round in 0..3 {
         let hour = Duration::from_secs(3600);
         let lock_delay = LockDelay { delay: hour, at_least: hour };
-        let held = Claim { aftermath: lock_delay, ..claim("job") };
+        let held = Claim { lock_delay, ..claim("job") };
         let waiting = claim("job");
         let tried = claim("job");
         let token = granted(&store, &held).await;
         waits(&store, &waiting).await;
-        waits(&store, &Claim { turn: QueuePolicy::Now, ..tried }).await;
+        waits(&store, &Claim { queue_policy: QueuePolicy::Now, ..tried }).await;
         renewed(&store, &held, token).await.unwrap();
         assert_eq!(end(&store, &waiting).await, Release::Withdrawn);
         assert_eq!(end(&store, &held).await, Release::Released);
@@ -394,7 +394,7 @@ async fn greeting_does_not_return_to_a_member_that_has_failed() {
         () = refuse => unreachable!(),
     }
     tokio::select! {
-        greeting = store.greet() => assert!(greeting.unwrap().starts_with("etcd 3.")),
+        greeting = store.describe() => assert!(greeting.unwrap().starts_with("etcd 3.")),
         _ = listener.accept() => panic!("the greeting waits for the member that has failed"),
     }
 }
@@ -403,7 +403,7 @@ async fn greeting_does_not_return_to_a_member_that_has_failed() {
 async fn doctor_reports_its_checks_and_leaves_no_key() {
     let Some(server) = start(Etcd::default()) else { return };
     let store = open(&url(&server));
-    let greeting = store.greet().await.unwrap();
+    let greeting = store.describe().await.unwrap();
     assert!(greeting.starts_with("etcd 3."), "{greeting}");
     assert_eq!(store.ping().await.unwrap(), None);
     let checks = store.checkup().await;
@@ -415,10 +415,10 @@ async fn doctor_reports_its_checks_and_leaves_no_key() {
     let ttl = checks.iter().find(|check| check.name == "leases").unwrap();
     assert!(ttl.says.contains("requested 1s, granted 2s"), "{ttl:?}");
     let name = LockName::parse("bare").unwrap();
-    assert!(store.bare(&name).await.unwrap().is_some());
+    assert!(store.baseline(&name).await.unwrap().is_some());
     let held = claim("bare");
     granted(&store, &held).await;
-    assert!(store.bare(&name).await.unwrap_err().to_string().contains("in use"));
+    assert!(store.baseline(&name).await.unwrap_err().to_string().contains("in use"));
     end(&store, &held).await;
     assert!(!keys(&server, "lock/", "lock/~").contains("kvs"));
 }

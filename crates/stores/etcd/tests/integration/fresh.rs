@@ -83,7 +83,7 @@ async fn batch_grants_each_free_lock_once_and_nothing_else() {
         granted(&store, &claim("tried")).await;
         end(&store, &spent).await;
         cycle(&store, free_before).await;
-        let tried = Claim { turn: QueuePolicy::Now, ..claim("tried") };
+        let tried = Claim { queue_policy: QueuePolicy::Now, ..claim("tried") };
         let claims = [claim("free"), claim("busy"), tried, spent, claim("twice"), claim("twice")];
         let states: Vec<_> =
             fresh(&store, &claims).await.into_iter().map(|status| status.unwrap().state).collect();

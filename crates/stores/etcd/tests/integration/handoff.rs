@@ -138,8 +138,8 @@ async fn woken_waiter_with_a_lock_delay_leaves_it_behind() {
     let Some(server) = or_skip(Etcd::default().start()) else { return };
     let store = EtcdStore::open(&format!("{}?timeout=20s", url(&server)).parse().unwrap()).unwrap();
     let holder = claim("job");
-    let aftermath = LockDelay { delay: Duration::from_secs(600), ..LockDelay::NONE };
-    let waiter = Claim { aftermath, ..claim("job") };
+    let lock_delay = LockDelay { delay: Duration::from_secs(600), ..LockDelay::NONE };
+    let waiter = Claim { lock_delay, ..claim("job") };
     granted(&store, &holder).await;
     waits(&store, &waiter).await;
     end(&store, &holder).await;

@@ -96,12 +96,12 @@ async fn run_sends_independent_requests_together() {
     let gated = Gated::connect(&server).await;
     let store = &gated.store;
     // The markers, and the leases of the entry and of the history.
-    assert_eq!(gated.expect(3, 0, store.marks(MarkerKind::Once, &name)).await.unwrap(), []);
+    assert_eq!(gated.expect(3, 0, store.markers(MarkerKind::Once, &name)).await.unwrap(), []);
     // The queue and two leases, and then the key and the lease for the release's tombstone.
     let held = Claim { anchored: true, ..claim("job") };
     gated.expect(3, 2, granted(store, &held)).await;
     // The keys and the TTL of their lease.
-    assert_eq!(gated.expect(2, 0, store.marks(MarkerKind::Job, &name)).await.unwrap().len(), 1);
+    assert_eq!(gated.expect(2, 0, store.markers(MarkerKind::Job, &name)).await.unwrap().len(), 1);
     assert_eq!(gated.expect(2, 0, store.records(Some(&name), RecordId(0), 10)).await.unwrap().len(), 1);
     // A read and a lease, and then the key.
     let done = marker(MarkerKind::Once, "day");
@@ -109,7 +109,7 @@ async fn run_sends_independent_requests_together() {
 
     other.mark(&marker(MarkerKind::Job, "new")).await.unwrap();
     other.unmark(MarkerKind::Job, &name, "known").await.unwrap();
-    let found = gated.expect(2, 1, store.marks(MarkerKind::Job, &name)).await.unwrap();
+    let found = gated.expect(2, 1, store.markers(MarkerKind::Job, &name)).await.unwrap();
     assert!(found.iter().map(|marker| &marker.key).eq(["new"]), "{found:?}");
 
     let leases = lease_count(&server);
@@ -130,7 +130,8 @@ async fn first_claim_of_a_busy_lock_keeps_no_lease_of_its_own() {
     let held = Claim { anchored: true, ..claim("job") };
     let token = granted(&open(&url(&server)), &held).await;
     let leases = lease_count(&server);
-    waits(&open(&url(&server)), &Claim { anchored: true, turn: QueuePolicy::Now, ..claim("job") }).await;
+    waits(&open(&url(&server)), &Claim { anchored: true, queue_policy: QueuePolicy::Now, ..claim("job") })
+        .await;
     assert_eq!(lease_count(&server), leases + 1, "only the lease for tombstones is left");
     assert_eq!(granted(&open(&url(&server)), &held).await, token, "another process finds the same grant");
 }

@@ -59,5 +59,5 @@ async fn markers_and_history_are_kept() {
     assert_eq!(store.mark(&marker).await.unwrap(), MarkerOutcome::Made);
     assert!(matches!(store.mark(&marker).await.unwrap(), MarkerOutcome::Already(_)));
     assert!(store.unmark(kind, &name, "day").await.unwrap());
-    assert_eq!(store.marks(kind, &name).await.unwrap(), []);
+    assert_eq!(store.markers(kind, &name).await.unwrap(), []);
 }

@@ -107,9 +107,9 @@ async fn self_signed_certificate_server_name_and_rotation() {
 
     let url = url(&own, &format!("ca={}&server_name={HOST}", own.ca.display()));
     let store = EtcdStore::open(&url.parse().unwrap()).unwrap();
-    assert_eq!(store.greet().await.unwrap_err().code(), Code::DENIED);
+    assert_eq!(store.describe().await.unwrap_err().code(), Code::DENIED);
     own.rotate_to(&files).unwrap();
-    store.greet().await.unwrap();
+    store.describe().await.unwrap();
 }
 
 #[tokio::test]
@@ -200,7 +200,7 @@ async fn minimal_permissions_suffice_and_login_is_repeated_after_a_restart() {
     let store = EtcdStore::open(&format!("etcd://me:hunter2@{at}{long_timeout}").parse().unwrap()).unwrap();
     // Runs every operation that a lock needs and leaves no key behind.
     let name = LockName::parse("job").unwrap();
-    assert!(store.bare(&name).await.unwrap().is_some());
+    assert!(store.baseline(&name).await.unwrap().is_some());
     cycle(&store, 2).await;
     let outside = EtcdStore::open(&format!("etcd://me:hunter2@{at}/other{long_timeout}").parse().unwrap());
     assert_eq!(fresh_one(&outside.unwrap(), &claim("job")).await.unwrap_err().code(), Code::DENIED);
@@ -214,5 +214,5 @@ async fn minimal_permissions_suffice_and_login_is_repeated_after_a_restart() {
     while let Err(error) = store.inspect(&name).await {
         assert!(error.code() != Code::DENIED && clock.now() < limit, "{error}");
     }
-    assert!(store.bare(&name).await.unwrap().is_some());
+    assert!(store.baseline(&name).await.unwrap().is_some());
 }

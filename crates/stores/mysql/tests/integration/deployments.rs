@@ -61,7 +61,7 @@ async fn options_of_other_drivers_are_understood(flavor: Flavor) {
         (HOST, format!("unix_socket={socket}&reconnect=true&encoding=utf8mb4&ssl=false"), true),
     ] {
         let url = format!("mysql://locks@{host}:{}/locks?timeout=20s&{options}", server.address().port());
-        let greeting = open(&url).greet().await;
+        let greeting = open(&url).describe().await;
         assert_eq!(greeting.is_ok(), connects, "{options}: {greeting:?}");
     }
 }

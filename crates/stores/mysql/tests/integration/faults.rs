@@ -80,7 +80,7 @@ async fn hostile_names_stay_literal_and_distinct(flavor: Flavor) {
         let seen = store.inspect(&held.name).await.unwrap();
         let holder = seen.holders.first().unwrap();
         assert_eq!((&holder.owner, holder.note.text()), (&owner, Some(text)));
-        let marks = store.ledger().unwrap().marks(MarkerKind::Once, &held.name).await.unwrap();
+        let marks = store.ledger().unwrap().markers(MarkerKind::Once, &held.name).await.unwrap();
         assert_eq!(marks.iter().map(|mark| &*mark.key).collect::<Vec<_>>(), [text]);
     }
     let mut names: Vec<_> = texts.iter().map(|text| LockName::parse(text).unwrap()).collect();
@@ -102,10 +102,10 @@ async fn stalled_transaction_is_aborted(flavor: Flavor) {
     // Simulate a client that froze between the two round trips of a transaction.
     let database = MySql::from_url(&url(&server).parse().unwrap()).unwrap();
     let mut frozen = database.connect().await.unwrap();
-    let take = MySql::DIALECT.make.replace("[[", "").replace("|, ]]", "");
+    let take = MySql::DIALECT.insert_lock_rows.replace("[[", "").replace("|, ]]", "");
     let texts = MySql::DIALECT.begin.iter().copied().chain([&*take]);
     let batch: Vec<_> = texts
-        .map(|text| text.replace("{t}", database.tables()).replace("{now}", MySql::DIALECT.now))
+        .map(|text| text.replace("{t}", database.table_prefix()).replace("{now}", MySql::DIALECT.now))
         .collect();
     let batch: Vec<_> = batch
         .iter()
@@ -231,14 +231,14 @@ async fn concurrent_clients_create_the_tables_once(flavor: Flavor) {
 async fn doctor_warns_about_weak_durability(flavor: Flavor) {
     let Some(server) = start(Mysqld::new(flavor).line("innodb_flush_log_at_trx_commit = 2")) else { return };
     let store = open_with_long_timeout(&server);
-    let greeting = store.greet().await.unwrap();
+    let greeting = store.describe().await.unwrap();
     let product = match flavor {
         Flavor::MariaDb => "MariaDB 1",
         Flavor::MySql => "MySQL ",
     };
     assert!(greeting.starts_with(product) && greeting.contains("\"locks\""), "{greeting}");
     assert!(store.ping().await.unwrap().is_some());
-    assert!(store.bare(&LockName::parse("job").unwrap()).await.unwrap().is_some());
+    assert!(store.baseline(&LockName::parse("job").unwrap()).await.unwrap().is_some());
     granted(&store, &claim("job")).await;
     let reported: Vec<_> =
         store.checkup().await.into_iter().map(|check| (check.name, check.health)).collect();
@@ -270,7 +270,10 @@ async fn lock_names_match_the_servers_sha1() {
     let database = MySql::from_url(&url(&server).parse().unwrap()).unwrap();
     let link = database.connect().await.unwrap();
     let expected = query(&server, "SELECT SHA1(CONCAT(DATABASE(), '.leasehold_')), SHA1('job')").unwrap();
-    assert_eq!(format!("{}\t{}", link.build_lock_name(database.tables()), link.lock_name("job")), expected);
+    assert_eq!(
+        format!("{}\t{}", link.schema_lock_name(database.table_prefix()), link.native_lock_name("job")),
+        expected
+    );
 }
 
 async fn long_idle_connection_is_not_reused(flavor: Flavor) {

@@ -114,7 +114,7 @@ async fn servers_that_follow_each_other_are_usable(flavor: Flavor) {
     // Without its partner, it cannot be told from any other replica.
     let dead = Proxy::start(replica.server.address(), 0).unwrap();
     dead.set(Mode::Refuse);
-    let is_replica = async || open(&[primary.address(), dead.address()]).greet().await.is_err();
+    let is_replica = async || open(&[primary.address(), dead.address()]).describe().await.is_err();
     wait::until_async("the primary follows its replica", is_replica).await;
     granted(&open(&[primary.address(), replica.server.address()]), &claim("job")).await;
 
@@ -122,7 +122,7 @@ async fn servers_that_follow_each_other_are_usable(flavor: Flavor) {
     hung.set(Mode::Freeze);
     let both = [primary.address(), hung.address()];
     let url = format!("mysql://{LOGIN}{},{}/locks?timeout=6s", both[0], both[1]);
-    let error = MySqlStore::open(&url.parse().unwrap()).unwrap().greet().await.unwrap_err();
+    let error = MySqlStore::open(&url.parse().unwrap()).unwrap().describe().await.unwrap_err();
     let message = error.to_string();
     assert!(message.contains(&format!("{} does not respond", hung.address())), "{message}");
     let help = error.help().unwrap();

@@ -21,7 +21,7 @@ fn connections(server: &Server) -> usize {
 }
 
 async fn burst(store: &MySqlStore) {
-    try_join_all((0..50).map(|_| store.greet())).await.unwrap();
+    try_join_all((0..50).map(|_| store.describe())).await.unwrap();
 }
 
 async fn idle_client_keeps_one_connection_and_later_none(flavor: Flavor) {
@@ -40,7 +40,7 @@ async fn idle_client_keeps_one_connection_and_later_none(flavor: Flavor) {
     clock.advance(Duration::from_secs(150));
     wait::until_async("no connection is left", async || connections(&server) == 0).await;
     assert_eq!(aborted(), aborted_before, "the closes are orderly");
-    store.greet().await.unwrap();
+    store.describe().await.unwrap();
     assert_eq!(store.suspected_loss().now_or_never(), None);
 }
 

@@ -105,5 +105,5 @@ async fn refused_marker_fails_none_that_shared_its_transaction() {
         matches!(outcomes[..], [Ok(MarkerOutcome::Made), Err(_), Ok(MarkerOutcome::Made)]),
         "{outcomes:?}"
     );
-    assert_eq!(store.marks(MarkerKind::Once, &claim("job").name).await.unwrap().len(), 2);
+    assert_eq!(store.markers(MarkerKind::Once, &claim("job").name).await.unwrap().len(), 2);
 }

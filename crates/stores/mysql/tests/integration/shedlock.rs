@@ -136,7 +136,7 @@ async fn a_job_that_is_disabled_by_hand_stays_disabled_until_it_is_broken(flavor
                 disable();
             }
             let tried = store
-                .claim(&Claim { turn: QueuePolicy::Now, ..ours("job") }, ClaimKind::Ordinary)
+                .claim(&Claim { queue_policy: QueuePolicy::Now, ..ours("job") }, ClaimKind::Ordinary)
                 .await
                 .unwrap();
             assert!(matches!(tried.state, State::Waiting { .. }) && !shedlock.try_lock().await, "{until}");
@@ -165,8 +165,10 @@ async fn datetime_columns_exclude_a_session_in_any_time_zone(flavor: Flavor) {
         assert!(!shedlock.try_lock().await, "{zone}");
         end(&store, &held).await;
         soon("ShedLock's turn", async { while !shedlock.try_lock().await {} }).await;
-        let tried =
-            store.claim(&Claim { turn: QueuePolicy::Now, ..ours("job") }, ClaimKind::Ordinary).await.unwrap();
+        let tried = store
+            .claim(&Claim { queue_policy: QueuePolicy::Now, ..ours("job") }, ClaimKind::Ordinary)
+            .await
+            .unwrap();
         assert!(matches!(tried.state, State::Waiting { .. }), "{zone}");
         assert!(shedlock.execute(UNLOCK).await);
     }

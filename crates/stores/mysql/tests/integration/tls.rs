@@ -54,10 +54,10 @@ async fn client_certificate_is_presented_and_rotated(flavor: Flavor) {
     );
     let open = |url: &str| MySqlStore::open(&url.parse().unwrap()).unwrap();
     let store = open(&format!("{url}&{}", own.identity()));
-    assert!(!store.greet().await.unwrap_err().is_retryable());
+    assert!(!store.describe().await.unwrap_err().is_retryable());
     own.rotate_to(&Certificates::of(server.folder())).unwrap();
-    store.greet().await.unwrap();
-    assert!(!open(&url).greet().await.unwrap_err().is_retryable());
+    store.describe().await.unwrap();
+    assert!(!open(&url).describe().await.unwrap_err().is_retryable());
 }
 
 on_both_servers!(certificate_issuer_and_host_name_are_verified, client_certificate_is_presented_and_rotated);

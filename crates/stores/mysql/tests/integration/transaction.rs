@@ -118,7 +118,7 @@ async fn pinned_leases_cost_no_other_renewal(flavor: Flavor) {
     let Some(server) = or_skip(Mysqld::new(flavor).start()) else { return };
     let store = open(&server);
     let mut db = connect(&server).await;
-    let reader = || Claim { share: LockMode::SHARED, ..claim("readers") };
+    let reader = || Claim { lock_mode: LockMode::SHARED, ..claim("readers") };
     let mut batch = Vec::new();
     // More pinned leases than renewals have connections. The last one expires beside another holder of its lock.
     let pinned = ["a", "b", "c", "d"].map(claim).into_iter();

@@ -52,7 +52,7 @@ async fn each_request_of_a_batch_gets_its_own_result() {
     let outcomes = try_join_all(markers.iter().chain(&markers).map(|it| store.mark(it))).await.unwrap();
     let (firsts, repeats) = outcomes.split_at(TEXTS.len());
     assert!(firsts.iter().all(|outcome| *outcome == MarkerOutcome::Made), "{firsts:?}");
-    let reads = markers.iter().map(|it| store.marks_with_key(it.kind, &it.name, &it.key));
+    let reads = markers.iter().map(|it| store.markers_with_key(it.kind, &it.name, &it.key));
     for ((text, repeat), read) in TEXTS.iter().zip(repeats).zip(try_join_all(reads).await.unwrap()) {
         assert!(matches!(repeat, MarkerOutcome::Already(first) if first.text == *text), "{repeat:?}");
         assert!(matches!(&read[..], [found] if found.text == *text), "{read:?}");

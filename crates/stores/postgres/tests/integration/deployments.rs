@@ -44,7 +44,7 @@ async fn connect_timeout_extends_the_connection_deadline() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let url =
         format!("postgres://{LOGIN}{}/locks?timeout=500ms&connect_timeout=1", silent.local_addr().unwrap());
-    let error = open(&url).greet().await.unwrap_err();
+    let error = open(&url).describe().await.unwrap_err();
     assert!(error.to_string().contains("within 1s"), "{error}");
 }
 
@@ -65,11 +65,11 @@ async fn primary_is_found_behind_a_standby_and_a_silent_host() {
     };
     let listening = async {
         tokio::select! {
-            ended = database.hear("test", &callback) => panic!("{ended:?}"),
+            ended = database.listen_dedicated("test", &callback) => panic!("{ended:?}"),
             () = heard.notified() => {}
         }
     };
-    let (greeting, ()) = tokio::join!(store.greet(), soon("a notification", listening));
+    let (greeting, ()) = tokio::join!(store.describe(), soon("a notification", listening));
     greeting.unwrap();
     granted(&store, &claim("job")).await;
 }
@@ -137,7 +137,7 @@ async fn doctor_does_not_guess_whether_a_standby_is_synchronous() {
 async fn environment_supplies_the_password_and_stricter_tls() {
     const CHILD_URL: &str = "LEASEHOLD_TEST_CHILD_URL";
     if let Ok(url) = std::env::var(CHILD_URL) {
-        open(&url).greet().await.unwrap();
+        open(&url).describe().await.unwrap();
         return;
     }
     let Some(server) = start() else { return };

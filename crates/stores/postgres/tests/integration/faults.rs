@@ -207,7 +207,7 @@ async fn queue_survives_a_pooler_restart() {
 async fn concurrent_clients_create_the_tables_once() {
     let Some(server) = start(Postgres::default()) else { return };
     let stores: Vec<_> = (0..10).map(|_| open(&url(&server))).collect();
-    let claims: Vec<_> = (0..10).map(|_| Claim { turn: QueuePolicy::Now, ..claim("job") }).collect();
+    let claims: Vec<_> = (0..10).map(|_| Claim { queue_policy: QueuePolicy::Now, ..claim("job") }).collect();
     let requests = stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim, ClaimKind::Ordinary));
     let results = futures_util::future::join_all(requests).await;
     let granted =
@@ -243,8 +243,9 @@ async fn one_of_ten_concurrent_claims_is_granted() {
         store.list("", None).await.unwrap();
     }
     for round in 0..20 {
-        let claims: Vec<_> =
-            (0..10).map(|_| Claim { turn: QueuePolicy::Now, ..claim(&format!("job{round}")) }).collect();
+        let claims: Vec<_> = (0..10)
+            .map(|_| Claim { queue_policy: QueuePolicy::Now, ..claim(&format!("job{round}")) })
+            .collect();
         let requests =
             stores.iter().zip(&claims).map(|(store, claim)| store.claim(claim, ClaimKind::Ordinary));
         let results = futures_util::future::join_all(requests).await;
@@ -254,8 +255,9 @@ async fn one_of_ten_concurrent_claims_is_granted() {
         assert_eq!((granted, states.len()), (1, 10), "concurrent claims must be serialized: {results:?}");
 
         // A single claim first skips a locked row. A batch waits for it at once.
-        let batches: Vec<_> =
-            (0..10).map(|_| [Claim { turn: QueuePolicy::Now, ..claim(&format!("all{round}")) }]).collect();
+        let batches: Vec<_> = (0..10)
+            .map(|_| [Claim { queue_policy: QueuePolicy::Now, ..claim(&format!("all{round}")) }])
+            .collect();
         let requests = stores.iter().zip(&batches).map(|(store, batch)| store.claim_all(batch));
         let results = futures_util::future::join_all(requests).await;
         let answered = results.iter().flatten().count();

@@ -28,7 +28,7 @@ pub(crate) async fn start_keeping(condition: &str) -> Option<(Server, PostgresSt
 }
 
 pub(crate) fn fair() -> Claim {
-    Claim { turn: QueuePolicy::Fifo, ..claim("job") }
+    Claim { queue_policy: QueuePolicy::Fifo, ..claim("job") }
 }
 
 /// Opens a client that never polls, and waits until its listener works.
@@ -157,10 +157,12 @@ async fn turn_is_taken_only_as_the_state_machine_would() {
 #[tokio::test]
 async fn newcomer_joins_behind_a_notified_waiter_that_it_may_not_pass() {
     let Some((server, store)) = start_keeping("true").await else { return };
-    for (name, turn, age) in [("fair", QueuePolicy::Fifo, -600_000_000), ("old", QueuePolicy::Any, 100_000)] {
+    for (name, queue_policy, age) in
+        [("fair", QueuePolicy::Fifo, -600_000_000), ("old", QueuePolicy::Any, 100_000)]
+    {
         let held = claim(name);
         granted(&store, &held).await;
-        waits(&store, &Claim { turn, ..claim(name) }).await;
+        waits(&store, &Claim { queue_policy, ..claim(name) }).await;
         end(&store, &held).await;
         query(&server, &format!("UPDATE leasehold_claim SET since = since - ({age})")).unwrap();
         statements(&server);
@@ -176,7 +178,7 @@ async fn release_wakes_every_reader() {
     let client = listening(&server).await;
     let held = [fair()];
     token(fresh(&store, &held[0]).await);
-    let readers = [(); 2].map(|()| Claim { share: LockMode::SHARED, ..fair() });
+    let readers = [(); 2].map(|()| Claim { lock_mode: LockMode::SHARED, ..fair() });
     let cursors = [waits(&client, &readers[0]).await, waits(&client, &readers[1]).await];
     settle(&store, &held).await;
     for (reader, cursor) in readers.iter().zip(&cursors) {

@@ -45,7 +45,7 @@ async fn wait_and_burst(server: &Server, store: &PostgresStore) {
     soon("the wait", async { tokio::join!(store.changed(&waiting.name, &cursor), release) }).await.0.unwrap();
     end(store, &waiting).await;
     let has_grown = async || {
-        try_join_all((0..50).map(|_| store.greet())).await.unwrap();
+        try_join_all((0..50).map(|_| store.describe())).await.unwrap();
         count_sessions(server, "true") == 7
     };
     wait::until_async("the pool is full", has_grown).await;
@@ -66,7 +66,7 @@ async fn idle_client_keeps_one_connection_and_later_none() {
         expect_connections(&server, 0).await;
         assert_eq!(abandoned(), abandoned_before, "the closes are orderly");
     }
-    store.greet().await.unwrap();
+    store.describe().await.unwrap();
     assert_eq!(store.suspected_loss().now_or_never(), None);
 }
 
@@ -77,7 +77,7 @@ async fn holder_keeps_its_connection_between_renewals() {
     let (store, clock) = open(&server, "");
     let held = Claim { ttl: Duration::from_secs(3600), ..claim("job") };
     granted(&store, &held).await;
-    try_join_all((0..50).map(|_| store.greet())).await.unwrap();
+    try_join_all((0..50).map(|_| store.describe())).await.unwrap();
     clock.advance(LAST_IDLE * 2);
     expect_connections(&server, 1).await;
     // The server is full from now on.
@@ -123,7 +123,7 @@ async fn url_option_limits_a_client_to_one_connection() {
     granted(&store, &held).await;
     let cursor = waits(&store, &waiting).await;
     let burst = async {
-        try_join_all((0..50).map(|_| store.greet())).await.unwrap();
+        try_join_all((0..50).map(|_| store.describe())).await.unwrap();
         expect_connections(&server, 1).await;
         end(&store, &held).await;
     };

@@ -34,11 +34,11 @@ impl Database for Minimal {
         self.0.timeout()
     }
 
-    fn tables(&self) -> &str {
-        self.0.tables()
+    fn table_prefix(&self) -> &str {
+        self.0.table_prefix()
     }
 
-    fn shedlock(&self) -> Option<String> {
+    fn shedlock_table(&self) -> Option<String> {
         None
     }
 
@@ -46,12 +46,12 @@ impl Database for Minimal {
         self.0.connect().await
     }
 
-    async fn hear(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()> {
-        self.0.hear(listener_id, callback).await
+    async fn listen_dedicated(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()> {
+        self.0.listen_dedicated(listener_id, callback).await
     }
 
-    async fn greet(&self, connection: &mut Self::Connection) -> Result<String> {
-        self.0.greet(connection).await
+    async fn describe(&self, connection: &mut Self::Connection) -> Result<String> {
+        self.0.describe(connection).await
     }
 
     async fn checkup(&self, connection: &mut Self::Connection) -> Vec<Check> {
@@ -70,8 +70,8 @@ async fn second_connection_tells_which_of_several_clients_creates_the_tables() {
     let (db, connection) = tokio_postgres::connect(&url(&server), tokio_postgres::NoTls).await.unwrap();
     tokio::spawn(connection);
     let url: StoreUrl = format!("{}?timeout=30s", url(&server)).parse().unwrap();
-    let tables = Minimal::from_url(&url).unwrap().tables().to_owned();
-    for statement in Minimal::DIALECT.build {
+    let tables = Minimal::from_url(&url).unwrap().table_prefix().to_owned();
+    for statement in Minimal::DIALECT.lock_schema {
         db.batch_execute(&statement.replace("{t}", &tables)).await.unwrap();
     }
     let stores = [(); 3].map(|()| SqlStore::<Minimal>::open(&url).unwrap());

@@ -45,7 +45,7 @@ async fn newer_schema_is_refused_although_a_read_travels_with_its_check() {
     let Some((server, _)) = start().await else { return };
     for change in ["UPDATE leasehold_layout SET compatible = 9", "ALTER TABLE leasehold_mark DROP body"] {
         query(&server, change).unwrap();
-        let error = proxied(&server).0.marks(MarkerKind::Once, &claim("job").name).await.unwrap_err();
+        let error = proxied(&server).0.markers(MarkerKind::Once, &claim("job").name).await.unwrap_err();
         assert!(error.to_string().contains("schema version 9"), "{change}: {error}");
     }
 }
@@ -73,7 +73,7 @@ async fn blocked_marker_delays_no_other_lock() {
     tokio::spawn(connection);
     db.batch_execute("BEGIN; SELECT FROM leasehold_name FOR UPDATE").await.unwrap();
     let others = async {
-        tokio::try_join!(store.mark(&other), store.marks(first.kind, &first.name)).unwrap();
+        tokio::try_join!(store.mark(&other), store.markers(first.kind, &first.name)).unwrap();
         db.batch_execute("COMMIT").await.unwrap();
     };
     let (outcome, ()) = soon("the other lock", async { tokio::join!(store.mark(&blocked), others) }).await;
@@ -85,6 +85,6 @@ async fn request_takes_a_connection_that_is_free_before_its_login_ends() {
     let Some((server, store)) = start().await else { return };
     query(&server, "ALTER SYSTEM SET pre_auth_delay = 60").unwrap();
     query(&server, "SELECT pg_reload_conf()").unwrap();
-    let both = try_join_all([store.greet(), store.greet()]);
+    let both = try_join_all([store.describe(), store.describe()]);
     soon("both responses", both).await.unwrap();
 }

@@ -24,7 +24,7 @@ async fn one_abandoned_request_replaces_all_idle_connections() {
     let store = open(&format!("postgres://{LOGIN}{}/locks?timeout=10s", proxy.address()));
     let held = claim("job");
     let token = granted(&store, &held).await;
-    try_join_all((0..6).map(|_| store.greet())).await.unwrap();
+    try_join_all((0..6).map(|_| store.describe())).await.unwrap();
     assert!(proxy.counts().connections >= 6);
 
     proxy.set(Mode::FreezeOld);
@@ -40,8 +40,10 @@ async fn silent_listener_ends() {
     let url = format!("postgres://{LOGIN}{}/locks?timeout=2s&connect_timeout=30", proxy.address());
     let database = leasehold_postgres::Postgres::from_url(&url.parse().unwrap()).unwrap();
     let silence = |_: Option<&str>| proxy.set(Mode::FreezeOld);
-    let failure =
-        timeout(Duration::from_secs(60), database.hear("test", &silence)).await.unwrap().unwrap_err();
+    let failure = timeout(Duration::from_secs(60), database.listen_dedicated("test", &silence))
+        .await
+        .unwrap()
+        .unwrap_err();
     assert!(failure.message().contains("does not respond to the listener"), "{failure:?}");
 }
 
@@ -49,9 +51,9 @@ async fn silent_listener_ends() {
 async fn requests_share_the_only_connection_that_the_server_allows() {
     let Some(server) = or_skip(Postgres::default().start()) else { return };
     let store = open(&format!("{}?timeout=20s", url(&server)));
-    store.greet().await.unwrap();
+    store.describe().await.unwrap();
     query(&server, "ALTER ROLE locks CONNECTION LIMIT 1").unwrap();
-    soon("every request is served", try_join_all((0..20).map(|_| store.greet()))).await.unwrap();
+    soon("every request is served", try_join_all((0..20).map(|_| store.describe()))).await.unwrap();
 }
 
 #[tokio::test]

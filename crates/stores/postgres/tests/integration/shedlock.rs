@@ -70,7 +70,7 @@ async fn our_lease_blocks_shedlock_until_release() {
     assert!(shedlock.execute(LOCK).await && shedlock.execute(UNLOCK).await);
     let one = ours();
     let two = ours();
-    let [one, two] = [one, two].map(|claim| Claim { share: LockMode::SHARED, ..claim });
+    let [one, two] = [one, two].map(|claim| Claim { lock_mode: LockMode::SHARED, ..claim });
     granted(&store, &one).await;
     granted(&store, &two).await;
     end(&store, &one).await;
@@ -101,7 +101,8 @@ async fn shedlock_holder_blocks_us_is_shown_and_can_be_broken() {
     assert_eq!((&*seen.holders[0].owner.host, &*seen.holders[0].owner.program), ("here", "ShedLock"));
     assert!(seen.holders[0].left > Duration::from_secs(15));
     assert!(shedlock.execute(EXTEND).await, "waiting must not change the row");
-    let tried = store.claim(&Claim { turn: QueuePolicy::Now, ..ours() }, ClaimKind::Ordinary).await.unwrap();
+    let tried =
+        store.claim(&Claim { queue_policy: QueuePolicy::Now, ..ours() }, ClaimKind::Ordinary).await.unwrap();
     assert!(matches!(tried.state, State::Waiting { .. }));
     let turn = async {
         loop {
@@ -223,8 +224,10 @@ async fn a_job_that_is_disabled_by_hand_stays_disabled_until_it_is_broken() {
             if !is_running {
                 disable(until).await;
             }
-            let tried =
-                store.claim(&Claim { turn: QueuePolicy::Now, ..ours() }, ClaimKind::Ordinary).await.unwrap();
+            let tried = store
+                .claim(&Claim { queue_policy: QueuePolicy::Now, ..ours() }, ClaimKind::Ordinary)
+                .await
+                .unwrap();
             assert!(matches!(tried.state, State::Waiting { .. }) && !shedlock.execute(LOCK).await, "{until}");
             let row = store.inspect(&held.name).await.unwrap().holders.remove(0);
             assert_eq!(
@@ -271,7 +274,7 @@ async fn timestamptz_columns_are_refused_outside_utc_until_they_are_converted() 
         execute(&convert("timestamptz")).await;
         let store = open(&server);
         assert!(shedlock.execute(LOCK).await, "{zone}");
-        let tried = || Claim { turn: QueuePolicy::Now, ..ours() };
+        let tried = || Claim { queue_policy: QueuePolicy::Now, ..ours() };
         match store.claim(&tried(), ClaimKind::Ordinary).await {
             Ok(status) => assert!(zone == "UTC" && matches!(status.state, State::Waiting { .. }), "{zone}"),
             Err(error) => assert!(zone != "UTC" && error.code() == Code::TIME_ZONE, "{zone}: {error}"),

@@ -89,7 +89,7 @@ async fn assert_two_statements_per_batch(server: &Server, store: &PostgresStore)
         for claim in &claims {
             let holder = store.inspect(&claim.name).await.unwrap().holders.remove(0);
             assert_eq!((holder.id, &holder.owner, &holder.note), (claim.id, &*claim.owner, &claim.note));
-            assert_eq!((holder.ttl, holder.share), (claim.ttl, claim.share));
+            assert_eq!((holder.ttl, holder.lock_mode), (claim.ttl, claim.lock_mode));
             last = last.max(holder.token.unwrap().after(2));
         }
         settle(store, &claims).await;

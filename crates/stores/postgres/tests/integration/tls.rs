@@ -19,7 +19,7 @@ fn start(certificate: CertificateKind, needs_client_certificate: bool) -> Option
 /// Returns whether the login succeeds. A failure must be a refusal, not an outage.
 async fn connects(server: &Server, host: &str, options: &str) -> bool {
     let url = format!("{}?timeout=20s&{options}", url(server).replace(IP, host));
-    let result = PostgresStore::open(&url.parse().unwrap()).unwrap().greet().await;
+    let result = PostgresStore::open(&url.parse().unwrap()).unwrap().describe().await;
     result.inspect_err(|error| assert!(!error.is_retryable(), "{options}: {error}")).is_ok()
 }
 
@@ -51,7 +51,7 @@ async fn verify_ca_with_a_file_skips_only_the_host_name() {
 async fn required_channel_binding_refuses_a_plain_connection() {
     let Some(server) = or_skip(Postgres::default().start()) else { return };
     let url = format!("{}?timeout=20s&channel_binding=require", url(&server));
-    let error = PostgresStore::open(&url.parse().unwrap()).unwrap().greet().await.unwrap_err();
+    let error = PostgresStore::open(&url.parse().unwrap()).unwrap().describe().await.unwrap_err();
     assert!(error.help().unwrap().contains("channel_binding="), "{error}");
 }
 
@@ -94,7 +94,7 @@ async fn rotated_certificates_are_used_by_the_next_connection() {
     let options = format!("timeout=20s&ca={}&{}", own.ca.display(), own.identity());
     let url = format!("{}?{options}", url(&server).replace(IP, HOST));
     let store = PostgresStore::open(&url.parse().unwrap()).unwrap();
-    assert!(!store.greet().await.unwrap_err().is_retryable());
+    assert!(!store.describe().await.unwrap_err().is_retryable());
     own.rotate_to(&Certificates::of(server.folder())).unwrap();
-    store.greet().await.unwrap();
+    store.describe().await.unwrap();
 }

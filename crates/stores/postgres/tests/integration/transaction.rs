@@ -52,7 +52,7 @@ async fn expired_lease_is_kept_until_the_transaction_ends() {
         assert!(keeps_lease(&db, "job", token).await);
         // While the lease is valid, a non-blocking claim returns without waiting for the transaction.
         let tried = other
-            .claim(&Claim { turn: QueuePolicy::Now, ..claim("job") }, ClaimKind::Ordinary)
+            .claim(&Claim { queue_policy: QueuePolicy::Now, ..claim("job") }, ClaimKind::Ordinary)
             .await
             .unwrap();
         assert!(matches!(tried.state, State::Waiting { .. }), "{tried:?}");
@@ -142,7 +142,7 @@ async fn pinned_leases_cost_no_other_renewal() {
     let Some(server) = or_skip(Postgres::default().start()) else { return };
     let store = open(&server);
     let db = connect(&server).await;
-    let reader = || Claim { share: LockMode::SHARED, ..claim("readers") };
+    let reader = || Claim { lock_mode: LockMode::SHARED, ..claim("readers") };
     let mut batch = Vec::new();
     // More pinned leases than renewals have connections. The last one expires beside another holder of its lock.
     let pinned = ["a", "b", "c", "d"].map(claim).into_iter();

@@ -107,7 +107,7 @@ fn claim_call(claim: &Claim, keys: &Keys, Marker { kind, key, .. }: &Marker, rul
     let mut call = CLAIM_UNLESS_MARKED.call(5, 5 * keys.base.len() + 400);
     keys.append_to(&mut call);
     keys.append_tombstone(claim.id, &mut call);
-    call.arg(keys.token_counter(rule)).arg(keys.markers(kind.word()));
+    call.arg(keys.token_counter(rule)).arg(keys.markers(kind.as_str()));
     append_fast_path(claim, true, &mut call);
     call.arg(key);
     call
@@ -126,7 +126,7 @@ fn parse_claim(claim: &Claim, keys: &Keys, marker: &Marker, reply: Value) -> err
 }
 
 fn release_keys(keys: &Keys, marker: &Marker) -> [String; 3] {
-    [keys.markers(marker.kind.word()), keys.plain().to_owned(), keys.index()]
+    [keys.markers(marker.kind.as_str()), keys.plain().to_owned(), keys.index()]
 }
 
 fn release_args(marker: &Marker, id: ClaimId) -> Vec<Vec<u8>> {

@@ -58,7 +58,7 @@ impl Stored {
     fn parse(&self, now: u64) -> Option<(RecordId, Record)> {
         let mut parts = self.value.splitn(5, SEPARATOR);
         let created: u64 = parts.next()?.parse().ok()?;
-        let kind = RecordKind::of_word(parts.next()?)?;
+        let kind = RecordKind::parse(parts.next()?)?;
         let name = LockName::parse(parts.next()?).ok()?;
         let by = parts.next()?.to_owned();
         let text = parts.next()?.to_owned();
@@ -73,7 +73,7 @@ impl Context {
         let RecordKeys { ids, all, by_name } = RecordKeys::of(self.prefix());
         let keys = [LAST_RECORD_ID.to_owned(), ids, all, format!("{by_name}{name}")];
         let by = by.replace(SEPARATOR, " ");
-        let args = [kind.word(), name.as_str(), &by, text, &by_name].map(|arg| arg.as_bytes().to_vec());
+        let args = [kind.as_str(), name.as_str(), &by, text, &by_name].map(|arg| arg.as_bytes().to_vec());
         record_id(&self.router.run(&RECORD, &keys, &args).await?)
     }
 

@@ -81,7 +81,8 @@ impl Context {
         inbox: Option<&Inbox>,
         submission: Submission,
     ) -> error::Result<Result<ClaimReply, Rejection>> {
-        let witness = (claim.turn != QueuePolicy::Now && rule != KeyRule::Any).then(|| keys.witness());
+        let witness =
+            (claim.queue_policy != QueuePolicy::Now && rule != KeyRule::Any).then(|| keys.witness());
         let key_count = 4 + rule.queue_suffixes().len() + witness.iter().len() + claim.succeeds.iter().len();
         let mut call = CLAIM.call(key_count, 9 * keys.base.len() + 560);
         keys.append_to(&mut call);
@@ -115,7 +116,7 @@ impl Context {
         let notify = submission != Submission::Polling;
         node.link.check_restart_delay(&attempt.conn)?;
         let rule = attempt.key_rule().await?;
-        let waits = claim.turn != QueuePolicy::Now;
+        let waits = claim.queue_policy != QueuePolicy::Now;
         let slot = router.slot(keys.plain());
         let mut inbox = waiters.inbox(node, slot);
         // A notification can arrive before the response, so register the waiter before sending the claim.

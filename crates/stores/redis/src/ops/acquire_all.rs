@@ -46,10 +46,10 @@ impl Context {
         let claim_reply = self.parse_claim_reply(claim, keys, reply.next().map_err(&to_error)?)?;
         // A failed multi-claim leaves no queue entry, so there is no turn to wait for, whatever the queue
         // policy.
-        let now = Claim { turn: QueuePolicy::Now, ..claim.clone() };
+        let now = Claim { queue_policy: QueuePolicy::Now, ..claim.clone() };
         Ok(BatchResult::None {
             index,
-            standing: ClaimReply { upgrade_pending: false, ..claim_reply }.into_status(&now, 0),
+            status: ClaimReply { upgrade_pending: false, ..claim_reply }.into_status(&now, 0),
         })
     }
 

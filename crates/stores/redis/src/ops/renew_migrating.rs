@@ -41,7 +41,7 @@ impl Context {
 
 fn arguments(step: &str, claim: &Claim, was_found: bool) -> [Vec<u8>; 5] {
     // The grant has already covered `at_least`.
-    let blocks_for = claim.ttl + claim.aftermath.delay.min(MAX_LOCK_DELAY);
+    let blocks_for = claim.ttl + claim.lock_delay.delay.min(MAX_LOCK_DELAY);
     let was_found = u8::from(was_found).to_string();
     [step.to_owned(), hex(claim.id), millis(claim.ttl), millis(blocks_for), was_found].map(String::into_bytes)
 }

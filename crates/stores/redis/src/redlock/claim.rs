@@ -183,7 +183,7 @@ impl Quorum {
     /// Backs off randomly after a conflict, so that one contender reaches a majority first.
     async fn back_off_after_conflict(&self, claim: &Claim) {
         let conflicts = self.cache().get(&claim.name).map_or(0, |cache| cache.conflicts);
-        if conflicts == 0 || claim.turn == QueuePolicy::Now {
+        if conflicts == 0 || claim.queue_policy == QueuePolicy::Now {
             return;
         }
         self.back_off(conflicts).await;
@@ -356,7 +356,7 @@ fn has_nothing(result: &Result<ClaimStatus>, first: bool, in_flight: bool) -> bo
 /// Builds the claim for one node: a single attempt with a proposed token that the node must accept or reject.
 pub(super) fn to_node(claim: &Claim, proposal: Token, node_time: Option<ServerTime>) -> Claim {
     Claim {
-        turn: QueuePolicy::Now,
+        queue_policy: QueuePolicy::Now,
         tokens: 1,
         seen: None,
         proposed: Some(proposal),

@@ -9,10 +9,10 @@ use super::broadcast::{Report, node_request};
 
 #[async_trait]
 impl Doctor for Quorum {
-    async fn greet(&self) -> Result<String> {
+    async fn describe(&self) -> Result<String> {
         let mut responses = self.request(Op::Check, None, self.long_timeout(), |node| {
             node_request(node, async move |store| match store.doctor() {
-                Some(doctor) => doctor.greet().await,
+                Some(doctor) => doctor.describe().await,
                 None => Ok(store.to_string()),
             })
         });
@@ -84,7 +84,7 @@ impl Doctor for Quorum {
         checks.into_iter().map(of_node).collect()
     }
 
-    async fn bare(&self, _: &LockName) -> Result<Option<&'static str>> {
+    async fn baseline(&self, _: &LockName) -> Result<Option<&'static str>> {
         Ok(None)
     }
 }

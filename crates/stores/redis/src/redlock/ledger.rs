@@ -38,16 +38,16 @@ impl Ledger for Quorum {
     }
 
     /// If the nodes have different markers for one key, returns each of them.
-    async fn marks(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
+    async fn markers(&self, kind: MarkerKind, name: &LockName) -> Result<Vec<Marker>> {
         let responses = self
-            .on_ledgers(Some(name), (kind, name.clone()), |ledger, (kind, name)| ledger.marks(*kind, name));
+            .on_ledgers(Some(name), (kind, name.clone()), |ledger, (kind, name)| ledger.markers(*kind, name));
         self.merge_markers(name, responses).await
     }
 
-    async fn marks_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
+    async fn markers_with_key(&self, kind: MarkerKind, name: &LockName, key: &str) -> Result<Vec<Marker>> {
         let request = (kind, name.clone(), key.to_owned());
         let responses = self.on_ledgers(Some(name), request, |ledger, (kind, name, key)| {
-            ledger.marks_with_key(*kind, name, key)
+            ledger.markers_with_key(*kind, name, key)
         });
         self.merge_markers(name, responses).await
     }

@@ -45,7 +45,7 @@ impl Quorum {
             return Ok(State::Spent);
         }
         // A waiter retries anyway, so it needs no error.
-        if claim.turn != QueuePolicy::Now || matches!(obstacle?, Obstacle::Holder) {
+        if claim.queue_policy != QueuePolicy::Now || matches!(obstacle?, Obstacle::Holder) {
             return Ok(State::Waiting { ahead: None, retry_after: None });
         }
         Err(StoreError::new(StoreErrorKind::Unavailable, Op::Claim, self)
@@ -59,7 +59,7 @@ impl Quorum {
     /// Whether this is a waiter that has already found a holder.
     pub(super) fn waits_behind_holder(&self, claim: &Claim) -> bool {
         let behind = self.cache().get(&claim.name).and_then(|cache| cache.behind_holder);
-        claim.turn != QueuePolicy::Now && behind == Some(claim.id)
+        claim.queue_policy != QueuePolicy::Now && behind == Some(claim.id)
     }
 
     async fn obstacle(&self, claim: &Claim, silent: usize) -> Result<Obstacle> {

@@ -86,7 +86,7 @@ impl ClaimReply {
             "N" => return Ok(Err(Rejection::NoTokenLeft)),
             "U" => return Ok(Err(Rejection::Outdated)),
             "D" | "C" | "K" | "O" => {
-                let share = owner::lock_mode(reply.unsigned()?, reply.unsigned()?).unwrap_or(claim.share);
+                let share = owner::lock_mode(reply.unsigned()?, reply.unsigned()?).unwrap_or(claim.lock_mode);
                 return Ok(Err(match tag.as_str() {
                     "D" => Rejection::Disagrees { theirs: share },
                     "K" => Rejection::OtherKind { held: share },
@@ -103,7 +103,7 @@ impl ClaimReply {
         let cursor = match &self.state {
             State::Granted(_) => Watch::Hold(claim.id).cursor(),
             State::Waiting { .. } | State::Closed(_) if self.upgrade_pending => turn(),
-            State::Waiting { .. } | State::Closed(_) if claim.turn != QueuePolicy::Now => turn(),
+            State::Waiting { .. } | State::Closed(_) if claim.queue_policy != QueuePolicy::Now => turn(),
             // The lock was not inspected, so any state may count as a change.
             _ => Cursor::default(),
         };
@@ -129,7 +129,7 @@ pub(crate) fn split_cursor(cursor: &Cursor) -> (Cursor, Option<u64>) {
 /// Returns whether the claim's lease fits in the plain key alone: it is exclusive, with no lock delay or
 /// `at_least`.
 pub(crate) fn is_plain(claim: &Claim) -> bool {
-    claim.share == LockMode::EXCLUSIVE && claim.aftermath == LockDelay::NONE
+    claim.lock_mode == LockMode::EXCLUSIVE && claim.lock_delay == LockDelay::NONE
 }
 
 pub(crate) fn millis(duration: Duration) -> String {
@@ -208,20 +208,23 @@ pub(crate) struct FastLease<'a> {
 
 impl fmt::Display for FastLease<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Claim { owner, reshape, ttl, note, .. } = self.claim;
+        let Claim { owner, mode_sequence, ttl, note, .. } = self.claim;
         let ttl = short_millis(*ttl);
         let owner = EncodedOwner(owner);
         let note = note.text().unwrap_or("");
         match self.token.map(Token::get) {
-            Some(token) => write!(f, "|1|{token}|1|{ttl}|{token}|{reshape}|{owner}|{token}|1|{note}"),
-            None => write!(f, "|1|%s|1|{ttl}|%s|{reshape}|{}|%s|1|{}", LuaEscaped(owner), LuaEscaped(note)),
+            Some(token) => write!(f, "|1|{token}|1|{ttl}|{token}|{mode_sequence}|{owner}|{token}|1|{note}"),
+            None => {
+                write!(f, "|1|%s|1|{ttl}|%s|{mode_sequence}|{}|%s|1|{}", LuaEscaped(owner), LuaEscaped(note))
+            }
         }
     }
 }
 
 /// Returns whether [`append_lease`] writes the same arguments for both claims, apart from the id.
 pub(crate) fn is_same_lease(one: &Claim, other: &Claim) -> bool {
-    (&one.owner, one.reshape, one.ttl, &one.note) == (&other.owner, other.reshape, other.ttl, &other.note)
+    (&one.owner, one.mode_sequence, one.ttl, &one.note)
+        == (&other.owner, other.mode_sequence, other.ttl, &other.note)
 }
 
 /// Appends the range of server times within which a fast-path grant is allowed.
@@ -268,21 +271,21 @@ impl fmt::Display for EncodedClaim<'_> {
             name: _,
             id,
             owner,
-            share,
-            reshape,
-            turn,
+            lock_mode,
+            mode_sequence,
+            queue_policy,
             ttl,
             note,
             // Redis cannot detect process liveness.
             anchored: _,
-            aftermath: LockDelay { delay, at_least },
+            lock_delay: LockDelay { delay, at_least },
             succeeds,
             tokens,
             seen,
             proposed,
             not_after,
         } = claim;
-        let turn = match turn {
+        let queue_policy = match queue_policy {
             QueuePolicy::Now => 'N',
             QueuePolicy::Any => 'A',
             QueuePolicy::Fifo => 'F',
@@ -292,8 +295,8 @@ impl fmt::Display for EncodedClaim<'_> {
         let least = short_millis((*at_least).min(MAX_LOCK_DELAY));
         // The claim starts with its queue entry, to which the script only has to append the time. Its fourth number
         // is unused, and always zero.
-        write!(f, "{}{turn}", Hex(*id))?;
-        for number in [share.take(), share.of(), 0, 0, ttl, delay, least, *reshape] {
+        write!(f, "{}{queue_policy}", Hex(*id))?;
+        for number in [lock_mode.take(), lock_mode.of(), 0, 0, ttl, delay, least, *mode_sequence] {
             write_hex(&number.to_be_bytes(), f)?;
         }
         write!(f, "|{}|{}|{}|", tokens.max(&1), OrEmpty(*seen), OrEmpty(*proposed))?;

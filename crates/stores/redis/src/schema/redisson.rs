@@ -75,7 +75,7 @@ fn shared_counter(keys: &Keys, layout: Layout, rule: KeyRule) -> Option<String> 
 
 /// Formats a claim for claim.lua.
 pub(crate) fn encode_claim(claim: &Claim, layout: Layout) -> String {
-    let LockDelay { delay, at_least } = claim.aftermath;
+    let LockDelay { delay, at_least } = claim.lock_delay;
     let ttl = claim.ttl.min(MAX_DURATION).as_millis();
     let delay = delay.min(MAX_DURATION).as_millis();
     let at_least = at_least.min(MAX_DURATION).as_millis();

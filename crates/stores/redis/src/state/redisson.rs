@@ -99,9 +99,9 @@ fn parse_lease(text: &str, at: ServerTime, left: Duration) -> Option<Entry> {
     Some(Entry {
         id: parse_id(id)?,
         owner: parse_owner(owner),
-        share: LockMode::EXCLUSIVE,
-        wanted: None,
-        reshape: 0,
+        lock_mode: LockMode::EXCLUSIVE,
+        upgrade_to: None,
+        mode_sequence: 0,
         note: Note::parse(note).unwrap_or_default(),
         token: Some(Token::new(token.parse().ok()?)?),
         tenure: tenure.parse().ok()?,

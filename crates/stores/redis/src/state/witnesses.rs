@@ -43,7 +43,11 @@ impl Witnesses {
 
     /// Returns the witness to send with a claim.
     pub(crate) fn seen_by(&self, claim: &Claim) -> Option<String> {
-        if claim.turn == QueuePolicy::Now { None } else { self.lock().get(&claim.id)?.witness.clone() }
+        if claim.queue_policy == QueuePolicy::Now {
+            None
+        } else {
+            self.lock().get(&claim.id)?.witness.clone()
+        }
     }
 
     /// Records what a claim script has said about the witness, and returns the rest of its reply.

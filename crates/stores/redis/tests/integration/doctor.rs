@@ -19,12 +19,12 @@ async fn baseline_lock_leaves_keys_unchanged() {
     let server = Server::start(&[]).unwrap();
     let store = store(&server);
     let name = LockName::parse("job").unwrap();
-    assert!(store.bare(&name).await.unwrap().is_some());
+    assert!(store.baseline(&name).await.unwrap().is_some());
     let mut other = server.connect();
     let count: i64 = redis::cmd("DBSIZE").query(&mut other).unwrap();
     assert_eq!(count, 0);
     redis::cmd("SET").arg("lock:job").arg("theirs").exec(&mut other).unwrap();
-    let error = store.bare(&name).await.unwrap_err();
+    let error = store.baseline(&name).await.unwrap_err();
     assert!(error.to_string().contains("in use") && error.help().is_some(), "{error}");
     let kept: String = redis::cmd("GET").arg("lock:job").query(&mut other).unwrap();
     assert_eq!(kept, "theirs");

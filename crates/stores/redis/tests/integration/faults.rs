@@ -73,11 +73,11 @@ fn claim(text: &str) -> Claim {
 }
 
 fn shared(text: &str) -> Claim {
-    Claim { share: LockMode::SHARED, ..claim(text) }
+    Claim { lock_mode: LockMode::SHARED, ..claim(text) }
 }
 
 fn non_blocking(claim: Claim) -> Claim {
-    Claim { turn: QueuePolicy::Now, ..claim }
+    Claim { queue_policy: QueuePolicy::Now, ..claim }
 }
 
 fn marker(key: &str) -> Marker {

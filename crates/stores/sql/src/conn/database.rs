@@ -36,8 +36,7 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// that they must follow, a name that they must not precede, and a limit. Without one, a listing omits them.
     const LIST_SHEDLOCK: Option<&'static str> = None;
 
-    /// Statements for the most common requests. Not a stable interface.
-    #[doc(hidden)]
+    /// Statements for the most common requests.
     const SHORTCUTS: Option<Shortcuts> = None;
 
     /// The same for one lock at a time, if the database has no [`SHORTCUTS`](Self::SHORTCUTS). Not a stable interface.
@@ -97,13 +96,13 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     fn survey(&self) {}
 
     /// Returns the prefix of Leasehold's table names, including the schema if there is one.
-    fn tables(&self) -> &str;
+    fn table_prefix(&self) -> &str;
 
     /// Returns the SQL name of ShedLock's table, if locks are shared with ShedLock.
-    fn shedlock(&self) -> Option<String>;
+    fn shedlock_table(&self) -> Option<String>;
 
     /// Returns the statement that creates the schema of the tables if it is missing, unless that is the default one.
-    fn create_schema(&self) -> Option<String> {
+    fn create_schema_sql(&self) -> Option<String> {
         None
     }
 
@@ -139,14 +138,14 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// # Errors
     ///
     /// Always ends with an error, which says why listening stopped.
-    async fn hear(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()>;
+    async fn listen_dedicated(&self, listener_id: &str, callback: ListenCallback<'_>) -> Result<()>;
 
     /// Returns a short description of the server: product, version and login.
     ///
     /// # Errors
     ///
     /// Returns an error if the query fails.
-    async fn greet(&self, connection: &mut Self::Connection) -> Result<String>;
+    async fn describe(&self, connection: &mut Self::Connection) -> Result<String>;
 
     /// Runs the `doctor` checks that are specific to this database.
     async fn checkup(&self, connection: &mut Self::Connection) -> Vec<Check>;
@@ -200,7 +199,7 @@ pub trait Connection: fmt::Debug + Send + 'static {
     /// all handles, and none outlives this one. A back end with [`Database::SHORTCUTS`] must have them. Not a stable
     /// interface.
     #[doc(hidden)]
-    fn share(&self) -> Option<Self>
+    fn clone_handle(&self) -> Option<Self>
     where
         Self: Sized,
     {
@@ -209,14 +208,14 @@ pub trait Connection: fmt::Debug + Send + 'static {
 
     /// Closes an idle connection in an orderly way, so that the server logs no broken one. Not a stable interface.
     #[doc(hidden)]
-    async fn close_in_order(self)
+    async fn close_gracefully(self)
     where
         Self: Sized,
     {
     }
 
     /// Returns the server's identity, which is used to detect a failover.
-    fn server(&self) -> &str;
+    fn server_identity(&self) -> &str;
 
     /// Returns whether a pooler may be between the client and the server. The default is `false`.
     fn may_be_pooled(&self) -> bool {
@@ -226,14 +225,14 @@ pub trait Connection: fmt::Debug + Send + 'static {
     /// Returns whether the connection is known to be closed.
     fn is_closed(&self) -> bool;
 
-    /// Returns the name of the server's native lock for `name`: the value of `?` in [`Dialect::bare`].
-    fn lock_name(&self, name: &str) -> String {
+    /// Returns the name of the server's native lock for `name`: the value of `?` in [`Dialect::baseline`].
+    fn native_lock_name(&self, name: &str) -> String {
         name.to_owned()
     }
 
-    /// Returns the name of the native lock that guards table creation: the value of `?` in [`Dialect::build`]
-    /// and [`Dialect::built`].
-    fn build_lock_name(&self, tables: &str) -> String {
-        self.lock_name(tables)
+    /// Returns the name of the native lock that guards table creation: the value of `?` in [`Dialect::lock_schema`]
+    /// and [`Dialect::unlock_schema`].
+    fn schema_lock_name(&self, tables: &str) -> String {
+        self.native_lock_name(tables)
     }
 }

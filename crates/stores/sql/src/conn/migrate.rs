@@ -55,7 +55,7 @@ impl<D: Database> Client<D> {
 
     /// Creates the schema that will hold the tables, if it is missing.
     pub(crate) async fn create_schema(&self) -> Result<()> {
-        let Some(statement) = self.pool.database.create_schema() else { return Ok(()) };
+        let Some(statement) = self.pool.database.create_schema_sql() else { return Ok(()) };
         let mut conn = self.pool.checkout(Priority::Urgent).await?;
         conn.run(&[Statement::from(&*statement)])
             .await
@@ -109,7 +109,7 @@ impl<D: Database> Client<D> {
             }
         };
         match version {
-            Ok(Some(version)) if version >= D::DIALECT.schema.len() => conn.recycle(),
+            Ok(Some(version)) if version >= D::DIALECT.migrations.len() => conn.recycle(),
             // A pooler may refuse a login only at its first query.
             Err(failure) if failure.recovery() != Recovery::Missing => return Err(failure.at_login()),
             _ => {
@@ -136,7 +136,7 @@ impl<D: Database> Client<D> {
         let Some(mut row) = rows.into_iter().next() else { return Ok(None) };
         let read = |row: &mut Row| Ok::<_, Failure>((row.count::<usize>()?, row.count::<usize>()?));
         let (version, compatible) = read(&mut row)?;
-        let supported = D::DIALECT.schema.len();
+        let supported = D::DIALECT.migrations.len();
         if compatible > supported {
             let message = format!(
                 "the tables require schema version {compatible}, but this program supports {supported}"
@@ -151,7 +151,7 @@ impl<D: Database> Client<D> {
     /// Returns the schema version, or 0 without tables. A failed query on `conn` would close it, and release its lock.
     async fn version_under_lock(&self, conn: &mut PooledConnection<'_, D>) -> Result<usize> {
         if let Some(query) = D::FIND_LAYOUT_TABLE {
-            let query = D::DIALECT.expand(query, self.pool.database.tables());
+            let query = D::DIALECT.expand(query, self.pool.database.table_prefix());
             if conn.run(&[Statement::from(&*query)]).await?.iter().all(Vec::is_empty) {
                 return Ok(0);
             }
@@ -171,29 +171,29 @@ impl<D: Database> Client<D> {
     /// Creates or migrates the tables under a lock. If several clients start at once, one does the work and
     /// the rest wait for it.
     async fn migrate(&self) -> Result<()> {
-        let Dialect { build, built, schema, .. } = D::DIALECT;
-        let tables = self.pool.database.tables();
+        let Dialect { lock_schema, unlock_schema, migrations, .. } = D::DIALECT;
+        let tables = self.pool.database.table_prefix();
         let mut conn = self.pool.checkout(Priority::Urgent).await?;
-        let lock = conn.connection()?.build_lock_name(tables);
+        let lock = conn.connection()?.schema_lock_name(tables);
         let statement = |text: &&str| Statement {
             text: D::DIALECT.expand(text, tables).into(),
             values: vec![lock.as_str().into(); text.matches('?').count()],
         };
-        let begin: Vec<_> = build.iter().map(statement).collect();
-        let end: Vec<_> = built.iter().map(statement).collect();
+        let begin: Vec<_> = lock_schema.iter().map(statement).collect();
+        let end: Vec<_> = unlock_schema.iter().map(statement).collect();
         conn.extend_timeout(TIMEOUT_FACTOR);
         conn.run(&begin).await?;
         let from = self.version_under_lock(&mut conn).await?;
-        let migrations = schema
+        let pending = migrations
             .iter()
             .skip(from)
             .map(|migration| D::DIALECT.expand(migration.sql, tables))
             .collect::<Vec<_>>();
-        if !migrations.is_empty() {
+        if !pending.is_empty() {
             let mut batch: Vec<Statement> =
-                migrations.iter().flat_map(|migration| split_statements(migration)).collect();
+                pending.iter().flat_map(|migration| split_statements(migration)).collect();
             batch.push(Statement::from(&*format!("DELETE FROM {tables}layout")));
-            batch.push(Statement::from(&*version_insert(schema, tables)));
+            batch.push(Statement::from(&*version_insert(migrations, tables)));
             conn.run(&batch).await.map_err(|failure| match failure.kind() {
                 // The schema is missing, and the error says how to create it.
                 StoreErrorKind::Protocol if failure.recovery() == Recovery::Final => failure,

@@ -1,6 +1,6 @@
 //! Requests of one round trip. Those that start together share it, on one connection.
 //!
-//! Requests that wait for no row form one pipeline. A connection that can be [shared](crate::Connection::share) sends each
+//! Requests that wait for no row form one pipeline. A connection that can be [shared](crate::Connection::clone_handle) sends each
 //! of them as it arrives, and on any other they are merged into one batch. Those that arrive together also share their
 //! [array statements](crate::schema::arrays).
 //!
@@ -206,7 +206,7 @@ impl<D: Database> Client<D> {
             () = self.collect(&mut queue, &mut calls, closing.as_mut()) => return,
         };
         match conn {
-            Ok(conn) if conn.share().is_some() && !calls[0].kind.is_committed() => {
+            Ok(conn) if conn.clone_handle().is_some() && !calls[0].kind.is_committed() => {
                 self.send_each(conn, calls, queue, closing).await
             }
             Ok(conn) => {
@@ -259,7 +259,7 @@ impl<D: Database> Client<D> {
     ) {
         let run = |shared: Option<_>, calls| async move { self.run(&mut shared?, calls).await };
         let mut running: FuturesUnordered<_> =
-            into_batches(calls).into_iter().map(|batch| run(conn.share(), batch)).collect();
+            into_batches(calls).into_iter().map(|batch| run(conn.clone_handle(), batch)).collect();
         let mut is_reusable = true;
         loop {
             tokio::select! {
@@ -270,7 +270,7 @@ impl<D: Database> Client<D> {
                     if self.pool.has_idle() {
                         self.start(calls, unbounded_channel().1);
                     } else {
-                        running.extend(into_batches(calls).into_iter().map(|batch| run(conn.share(), batch)));
+                        running.extend(into_batches(calls).into_iter().map(|batch| run(conn.clone_handle(), batch)));
                     }
                 }
                 ended = running.next() => {

@@ -329,7 +329,7 @@ impl<D: Database> Pool<D> {
     }
 
     fn is_outdated(&self, connection: &D::Connection) -> bool {
-        self.database.hosts().is_some_and(|hosts| hosts.is_outdated(connection.server()))
+        self.database.hosts().is_some_and(|hosts| hosts.is_outdated(connection.server_identity()))
     }
 
     fn note_server(&self, server: &str) {
@@ -382,15 +382,15 @@ pub(crate) struct PooledConnection<'a, D: Database> {
     set_up: SetUp,
     /// The request timeout.
     timeout: Duration,
-    /// `None` in a [shared](Self::share) handle.
+    /// `None` in a [shared](Self::clone_handle) handle.
     permit: Option<SemaphorePermit<'a>>,
 }
 
 impl<D: Database> PooledConnection<'_, D> {
     /// Returns another handle to the connection, if it can pipeline batches.
-    pub(crate) fn share(&self) -> Option<Self> {
+    pub(crate) fn clone_handle(&self) -> Option<Self> {
         let Self { pool, idle_since, set_up, timeout, .. } = *self;
-        let connection = Some(self.connection.as_ref()?.share()?);
+        let connection = Some(self.connection.as_ref()?.clone_handle()?);
         Some(Self { pool, connection, idle_since, set_up, timeout, permit: None })
     }
 
@@ -424,7 +424,7 @@ impl<D: Database> PooledConnection<'_, D> {
             Ok(rows) => {
                 self.pool.pace.record(Clock::system().now().since(sent));
                 if self.set_up == SetUp::WithFirstBatch && self.idle_since.is_none() {
-                    self.pool.note_server(connection.server());
+                    self.pool.note_server(connection.server_identity());
                 }
                 self.connection = Some(connection);
                 self.idle_since = None;

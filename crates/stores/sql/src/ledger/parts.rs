@@ -35,7 +35,7 @@ impl<'a> Parts<'a> {
     }
 
     pub(super) fn list_markers(&mut self, kind: MarkerKind, name: &LockName) -> usize {
-        let values = vec![kind.word().into(), name.as_str().into()];
+        let values = vec![kind.as_str().into(), name.as_str().into()];
         match self.arrays {
             Some(arrays) => self.push(arrays.list_markers.item(values)),
             None => self.push(Statement::new(&self.queries.list_markers, values)),
@@ -86,7 +86,7 @@ impl<'a> Parts<'a> {
             self.push(arrays.reserve_marker.item(values));
             return;
         }
-        let mut values = vec![kind.word().into(), key.into(), by.into(), filler];
+        let mut values = vec![kind.as_str().into(), key.into(), by.into(), filler];
         values.extend([name.as_str().into(), id.to_bytes().into()]);
         values.extend(marker_id(*kind, name, key));
         self.push(Statement::new(&self.queries.reserve_marker, values));
@@ -120,7 +120,7 @@ impl<'a> Parts<'a> {
         let Record { kind, name, by, text, age: _ } = record;
         Failure::check_limit(text.len(), MAX_RECORD_BYTES, "bytes in a record")?;
         let name = Value::from(name.as_str());
-        let values = vec![kind.word().into(), name.clone(), by.into(), text.into()];
+        let values = vec![kind.as_str().into(), name.clone(), by.into(), text.into()];
         if let Some(arrays) = self.arrays {
             let id = self.push(arrays.append_record.item(values));
             self.push(arrays.trim_records.item(vec![name]));
@@ -135,5 +135,5 @@ impl<'a> Parts<'a> {
 }
 
 fn marker_id(kind: MarkerKind, name: &LockName, key: &str) -> Vec<Value> {
-    vec![kind.word().into(), name.as_str().into(), key.into()]
+    vec![kind.as_str().into(), name.as_str().into(), key.into()]
 }

@@ -33,10 +33,10 @@ impl<D: Database> Context<D> {
         let waits = result
             .as_ref()
             .is_ok_and(|timed| matches!(timed.status.state, State::Waiting { .. } | State::Closed(_)));
-        if !waits || claim.turn == QueuePolicy::Now || claim.reshape > 0 {
+        if !waits || claim.queue_policy == QueuePolicy::Now || claim.mode_sequence > 0 {
             self.ungranted.remove(claim.id);
         }
-        if claim.turn == QueuePolicy::Now && !is_granted {
+        if claim.queue_policy == QueuePolicy::Now && !is_granted {
             // The caller may go on to wait through another process.
             self.client.pool.keep_connection(false);
         }
@@ -68,7 +68,7 @@ impl<D: Database> Context<D> {
         {
             return Ok(Ok(timed));
         }
-        let goes_first = claim.reshape > 0
+        let goes_first = claim.mode_sequence > 0
             || claim.succeeds.is_some()
             || self.watcher.waiters.has_turn(claim.id)
             || leasehold_core::fault!("sql_waiter_takes_row_lock");

@@ -179,7 +179,8 @@ impl<D: Database> Context<D> {
     /// likely because another host has fired at the same moment.
     async fn refuse_try(&self, request: &Request) -> Option<Response> {
         self.usable_shortcuts()?;
-        let claim = request.as_claim().filter(|claim| claim.anchored && claim.turn == QueuePolicy::Now)?;
+        let claim =
+            request.as_claim().filter(|claim| claim.anchored && claim.queue_policy == QueuePolicy::Now)?;
         if request.role() != Role::Waiter {
             return None;
         }
@@ -212,7 +213,7 @@ impl<D: Database> Context<D> {
         let (loaded, _) = read_queue(&self.client, &claim.name).await?;
         let at = loaded.at;
         // Only a write makes leases expire after the server's clock was set back, and a try is not repeated.
-        if claim.turn == QueuePolicy::Now && loaded.written.is_some_and(|written| written > at.boot) {
+        if claim.queue_policy == QueuePolicy::Now && loaded.written.is_some_and(|written| written > at.boot) {
             return Ok(None);
         }
         let mut queue = loaded.queue;
@@ -251,7 +252,7 @@ impl<D: Database> Context<D> {
         let had_entry = loaded.queue.members.iter().any(|entry| entry.id == id && entry.held.is_none());
         let queue = loaded.swept();
         let is_gone = queue.members.iter().all(|entry| entry.id != id);
-        let is_in_use = !queue.members.is_empty() || queue.shut.is_some();
+        let is_in_use = !queue.members.is_empty() || queue.cooldown.is_some();
         let release = if had_entry { Release::Withdrawn } else { Release::NotHeld };
         Ok((is_gone && is_in_use).then_some(Response::Released(release)))
     }

@@ -113,6 +113,6 @@ impl Request {
 /// Directs a claim's notifications to the client that last sent it.
 pub(crate) fn set_listener(queue: &mut Queue, id: ClaimId, listener_id: Option<&str>) {
     if let Some(entry) = queue.members.iter_mut().find(|entry| entry.id == id) {
-        entry.life = listener_id.map(Into::into);
+        entry.liveness_id = listener_id.map(Into::into);
     }
 }

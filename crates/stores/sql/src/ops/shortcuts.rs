@@ -98,7 +98,7 @@ impl ShortcutState {
             Request::Claim { claim, kind, is_fresh, role: _ } => {
                 // The first attempt of an anchored claim is never fresh. The statement declines any repeat.
                 let is_likely_new =
-                    *is_fresh || claim.anchored && *kind != ClaimKind::Woken && claim.reshape == 0;
+                    *is_fresh || claim.anchored && *kind != ClaimKind::Woken && claim.mode_sequence == 0;
                 is_likely_new
                     && claim.succeeds.is_none()
                     && claim.proposed.is_none()
@@ -367,9 +367,9 @@ impl<D: Database> Context<D> {
 
 /// Returns whether a claim is an exclusive one that may wait, and that neither converts nor takes over a lease.
 fn is_plain_waiter(claim: &Claim) -> bool {
-    claim.share == LockMode::EXCLUSIVE
-        && claim.turn != QueuePolicy::Now
-        && claim.reshape == 0
+    claim.lock_mode == LockMode::EXCLUSIVE
+        && claim.queue_policy != QueuePolicy::Now
+        && claim.mode_sequence == 0
         && claim.succeeds.is_none()
         && claim.proposed.is_none()
 }

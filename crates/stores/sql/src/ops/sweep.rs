@@ -66,9 +66,9 @@ impl<D: Database> Context<D> {
     async fn expired_markers(&self, kind: MarkerKind, after: &str) -> Result<Step> {
         let sql = &self.client.sweeps;
         let (swept, names) =
-            self.expired_by_name(&sql.markers, vec![kind.word().into(), after.into()]).await?;
+            self.expired_by_name(&sql.markers, vec![kind.as_str().into(), after.into()]).await?;
         let delete =
-            |name: &String| Statement::new(&sql.delete_markers, vec![kind.word().into(), name.into()]);
+            |name: &String| Statement::new(&sql.delete_markers, vec![kind.as_str().into(), name.into()]);
         Ok(Step { swept, queues: Vec::new(), deletes: names.iter().map(delete).collect() })
     }
 

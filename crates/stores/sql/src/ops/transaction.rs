@@ -80,7 +80,7 @@ impl QueueUpdate<'_> {
         }
         let Self { name: _, before, queue, last } = self;
         *last == before.last
-            && queue.shut == before.queue.shut
+            && queue.cooldown == before.queue.cooldown
             && before.shedlock_row.is_none()
             && leases(queue).eq(leases(&before.queue))
             && leases(queue).all(|lease| Some(lease.id) != *id)
@@ -164,7 +164,7 @@ impl<D: Database> Context<D> {
             for (entry, kind) in affected.filter(|_| !leasehold_core::fault!("sql_skips_notification")) {
                 let notice = Notice { tag: WaiterTag::of(entry.id), kind };
                 // An entry that names no listener polls, but may be this client's own.
-                match entry.life.as_ref().filter(|id| Some(id.as_ref()) != self.watcher.address()) {
+                match entry.liveness_id.as_ref().filter(|id| Some(id.as_ref()) != self.watcher.address()) {
                     Some(listener_id) => others.push((listener_id.clone(), notice)),
                     None => local.push(notice),
                 }

@@ -60,7 +60,7 @@ impl ArrayQueries {
                 .replace("{marker}", &marker)
                 .replace("{max_markers}", &MAX_MARKERS.to_string())
                 .replace("{excess}", &excess)
-                .replace("{anew}", dialect.anew);
+                .replace("{anew}", dialect.upsert_marker);
             dialect.expand(&text, tables).into()
         };
         let query = |step, text| Arc::new(ArrayQuery { step, text: expand(text), first: None });

@@ -113,11 +113,11 @@ impl Queries {
         Self {
             begin: all(dialect.begin),
             begin_slow: all(&[dialect.begin, slow_link].concat()),
-            begin_relaxed: all(dialect.lightly),
-            insert_locks: template(dialect.make),
-            insert_locks_nowait: template(dialect.make_free),
+            begin_relaxed: all(dialect.begin_non_durable),
+            insert_locks: template(dialect.insert_lock_rows),
+            insert_locks_nowait: template(dialect.insert_lock_rows_no_wait),
             lock_rows: template(&lock_rows),
-            lock_free_rows: template(&format!("{lock_rows} {}", dialect.free)),
+            lock_free_rows: template(&format!("{lock_rows} {}", dialect.skip_locked)),
             // Read the clock here, after the rows are locked. A time from before that wait would make expired
             // leases look valid.
             claims: template(&format!(
@@ -126,12 +126,12 @@ impl Queries {
             )),
             lock_free_claims: template(&format!(
                 "SELECT name FROM {{t}}claim WHERE name IN ([[?|, ]]) LIMIT ? FOR UPDATE {}",
-                dialect.free
+                dialect.skip_locked
             )),
             lock_free_leases: template(&format!(
                 "SELECT name, place FROM {{t}}claim WHERE name IN ([[?|, ]]) AND token IS NOT NULL
                  LIMIT ? FOR UPDATE {}",
-                dialect.free
+                dialect.skip_locked
             )),
             lock_lease: expand("SELECT place FROM {t}claim WHERE name = ? AND id = ? LIMIT 1 FOR UPDATE"),
             tombstones: template("SELECT name, id, until_at FROM {t}ended WHERE id IN ([[?|, ]])"),
@@ -143,7 +143,7 @@ impl Queries {
             expire_waiter: expand("UPDATE {t}claim SET until_at = 0 WHERE name = ? AND id = ? AND token IS NULL"),
             put_tombstone: expand(&format!(
                 "INSERT INTO {{t}}ended (name, id, until_at) VALUES (?, ?, {{now}} + ?) {}",
-                dialect.later
+                dialect.upsert_tombstone
             )),
             now: expand("SELECT {now}"),
             commit: all(dialect.commit),
@@ -166,13 +166,13 @@ impl Queries {
             )),
             upsert_counters: template(&format!(
                 "INSERT INTO {{t}}name (name, version, last_token, used) VALUES [[(?, ?, ?, ?)|, ]] {}",
-                dialect.moved
+                dialect.upsert_lock_row
             )),
             upsert_tombstones: template(&format!(
                 "INSERT INTO {{t}}ended (id, name, until_at) VALUES [[(?, ?, ?)|, ]] {}",
-                dialect.later
+                dialect.upsert_tombstone
             )),
-            notify: dialect.say.map(expand),
+            notify: dialect.notify_on_commit.map(expand),
             // An expired lease may imply a cooldown that has not been stored yet. `IS NOT NULL` tells PostgreSQL's planner
             // how few names have a cooldown, even in a plan that is made without the parameters.
             list: expand(
@@ -194,7 +194,7 @@ impl Queries {
             put_marker: expand(&format!(
                 "INSERT INTO {{t}}mark ({MARKER_COLUMNS}) SELECT ?, ?, ?, ?, ?, {{now}}, {{now}} + ?
                  FROM (SELECT 1 AS one) o WHERE NOT EXISTS (SELECT 1 {one_marker}) {}",
-                dialect.anew
+                dialect.upsert_marker
             )),
             delete_expired_marker: expand(&format!("DELETE {one_marker} AND until_at <= {{now}}")),
             delete_marker: expand(&format!("DELETE {one_marker}")),
@@ -210,7 +210,7 @@ impl Queries {
             put_record: expand(
                 "INSERT INTO {t}record (kind, name, made_by, body, made) VALUES (?, ?, ?, ?, {now})",
             ),
-            last_record_id: expand(dialect.number),
+            last_record_id: expand(dialect.select_last_id),
             records: expand(&format!("{record} AND id > ? ORDER BY id DESC LIMIT ?")),
             records_by_name: expand(&format!("{record} AND id > ? AND name = ? ORDER BY id DESC LIMIT ?")),
             trim_records: expand(&retention::trim_statement("{t}record")),

@@ -51,7 +51,7 @@ impl Loaded {
 
     /// Sorts on the client, because `ORDER BY` may make the server use an on-disk temporary table.
     fn sort_entries(&mut self) {
-        self.queue.members.sort_unstable_by_key(|entry| entry.place);
+        self.queue.members.sort_unstable_by_key(|entry| entry.position);
     }
 }
 
@@ -152,7 +152,7 @@ pub(crate) fn mark_pinned(names: &[&LockName], queues: &mut [Option<Loaded>], fr
     for (name, loaded) in names.iter().zip(queues) {
         let Some(Loaded { queue, pinned, .. }) = loaded else { continue };
         let leases = queue.members.iter().filter(|entry| entry.held.is_some());
-        pinned.extend(leases.filter(|it| !free.contains(&(name.to_string(), it.place))).map(|it| it.id));
+        pinned.extend(leases.filter(|it| !free.contains(&(name.to_string(), it.position))).map(|it| it.id));
     }
     Ok(())
 }
@@ -173,7 +173,7 @@ fn decode_lock_row(row: &mut Row, at: Moment) -> Result<Loaded> {
     let last = row.maybe_int()?;
     let used = row.maybe_int()?;
     let queue =
-        Queue { version: version.map_or(0, unsigned), shut: decode_cooldown(row)?, ..Queue::default() };
+        Queue { version: version.map_or(0, unsigned), cooldown: decode_cooldown(row)?, ..Queue::default() };
     let written = used.map(unsigned).map(from_micros);
     Ok(Loaded { queue, last: last.map_or(0, unsigned), written, at, shedlock_row: None, pinned: Vec::new() })
 }
@@ -193,9 +193,9 @@ fn decode_cooldown(row: &mut Row) -> Result<Option<StoredCooldown>> {
     Ok(Some(StoredCooldown { until: from_micros(unsigned(until)), by, note: decode_note(&note)? }))
 }
 
-pub(crate) fn decode_entry(row: &mut Row, place: u64) -> Result<QueueEntry> {
+pub(crate) fn decode_entry(row: &mut Row, position: u64) -> Result<QueueEntry> {
     let id = ClaimId::from_bytes(row.id()?);
-    let life = row.maybe_text()?.map(Into::into);
+    let liveness_id = row.maybe_text()?.map(Into::into);
     let owner = Owner {
         host: row.text()?,
         user: row.text()?,
@@ -211,8 +211,8 @@ pub(crate) fn decode_entry(row: &mut Row, place: u64) -> Result<QueueEntry> {
     let wants = wants
         .map(|wants| u32::try_from(wants).map_err(|_| Failure::invalid_data("invalid lock mode")))
         .transpose()?;
-    let reshape = row.count()?;
-    let turn = decode_policy(&row.text()?)?;
+    let mode_sequence = row.count()?;
+    let queue_policy = decode_policy(&row.text()?)?;
     let ttl = decode_duration(row)?;
     let delay = decode_duration(row)?;
     let at_least = decode_duration(row)?;
@@ -226,33 +226,33 @@ pub(crate) fn decode_entry(row: &mut Row, place: u64) -> Result<QueueEntry> {
         Some(token) => Some(Held {
             token: decode_token(token)?,
             first: decode_token(row.int()?)?,
-            run: row.count()?,
+            tokens: row.count()?,
             since: decode_time(row)?,
             renewals: row.count()?,
             tenure: row.count()?,
         }),
     };
-    let share = decode_mode(take)?;
-    let wanted = wants.map(decode_mode).transpose()?;
-    let aftermath = LockDelay { delay, at_least };
+    let lock_mode = decode_mode(take)?;
+    let upgrade_to = wants.map(decode_mode).transpose()?;
+    let lock_delay = LockDelay { delay, at_least };
     Ok(QueueEntry {
         id,
         owner,
-        share,
-        wanted,
-        reshape,
-        turn,
+        lock_mode,
+        upgrade_to,
+        mode_sequence,
+        queue_policy,
         ttl,
-        aftermath,
+        lock_delay,
         note,
-        place,
+        position,
         since,
         until,
         renewed,
         held,
         // A database server cannot see whether a process is alive, so leases end only by their TTL.
         anchored: false,
-        life,
+        liveness_id,
     })
 }
 
@@ -276,15 +276,15 @@ fn decode_time(row: &mut Row) -> Result<BootTime> {
 const POLICIES: [(QueuePolicy, &str); 3] =
     [(QueuePolicy::Now, "now"), (QueuePolicy::Any, "any"), (QueuePolicy::Fifo, "fifo")];
 
-pub(crate) fn encode_policy(turn: QueuePolicy) -> &'static str {
-    POLICIES.iter().find(|(other, _)| *other == turn).map_or("any", |(_, word)| word)
+pub(crate) fn encode_policy(queue_policy: QueuePolicy) -> &'static str {
+    POLICIES.iter().find(|(other, _)| *other == queue_policy).map_or("any", |(_, word)| word)
 }
 
 fn decode_policy(word: &str) -> Result<QueuePolicy> {
     POLICIES
         .iter()
         .find(|(_, other)| *other == word)
-        .map(|(turn, _)| *turn)
+        .map(|(queue_policy, _)| *queue_policy)
         .ok_or_else(|| Failure::invalid_data("invalid queue policy"))
 }
 
@@ -293,35 +293,35 @@ pub(crate) fn columns(entry: &QueueEntry) -> Vec<Value> {
     let QueueEntry {
         id: _,
         owner,
-        share,
-        wanted,
-        reshape,
-        turn,
+        lock_mode,
+        upgrade_to,
+        mode_sequence,
+        queue_policy,
         ttl,
-        aftermath,
+        lock_delay,
         note,
-        place: _,
+        position: _,
         since,
         until,
         renewed,
         held,
         anchored: _,
-        life,
+        liveness_id,
     } = entry;
     let Owner { host, user, pid, program, tag } = owner;
-    let LockDelay { delay, at_least } = aftermath;
+    let LockDelay { delay, at_least } = lock_delay;
     let mut values = vec![
-        life.as_deref().into(),
+        liveness_id.as_deref().into(),
         host.into(),
         user.into(),
         (*pid).into(),
         program.into(),
         tag.into(),
-        share.take().into(),
-        share.of().into(),
-        wanted.map(|wanted| i64::from(wanted.take())).into(),
-        (*reshape).into(),
-        encode_policy(*turn).into(),
+        lock_mode.take().into(),
+        lock_mode.of().into(),
+        upgrade_to.map(|upgrade_to| i64::from(upgrade_to.take())).into(),
+        (*mode_sequence).into(),
+        encode_policy(*queue_policy).into(),
         micros(*ttl),
         micros(*delay),
         micros(*at_least),
@@ -332,10 +332,10 @@ pub(crate) fn columns(entry: &QueueEntry) -> Vec<Value> {
     ];
     match held {
         None => values.extend(std::iter::repeat_n(Value::Int(None), 6)),
-        Some(Held { token, first, run, since, renewals, tenure }) => values.extend([
+        Some(Held { token, first, tokens, since, renewals, tenure }) => values.extend([
             token.as_i64().into(),
             first.as_i64().into(),
-            (*run).into(),
+            (*tokens).into(),
             micros_floor(*since),
             (*renewals).into(),
             (*tenure).into(),
@@ -344,8 +344,8 @@ pub(crate) fn columns(entry: &QueueEntry) -> Vec<Value> {
     values
 }
 
-pub(crate) fn cooldown_columns(shut: Option<&StoredCooldown>, now: Value) -> Vec<Value> {
-    let Some(StoredCooldown { until, by, note }) = shut else {
+pub(crate) fn cooldown_columns(cooldown: Option<&StoredCooldown>, now: Value) -> Vec<Value> {
+    let Some(StoredCooldown { until, by, note }) = cooldown else {
         let number = Value::Int(None);
         let text = Value::Text(None);
         let none = [&number, &number, &text, &text, &number, &text, &text, &text];

@@ -55,9 +55,9 @@ impl Shedlock {
     pub(crate) fn new(sql: &ShedlockSql, list: Option<&str>, table: &str) -> Self {
         let expand = |text: &str| -> Arc<str> { text.replace("{shedlock}", table).as_str().into() };
         Self {
-            take: sql.take.iter().map(|text| expand(text)).collect(),
-            look: expand(sql.look),
-            write: expand(sql.write),
+            take: sql.lock_row.iter().map(|text| expand(text)).collect(),
+            look: expand(sql.select_row),
+            write: expand(sql.update_row),
             list: list.map(expand),
         }
     }
@@ -156,10 +156,12 @@ fn shifted_by(zone: &str) -> Failure {
 fn blocked_until(queue: &Queue) -> Option<(BootTime, &Owner)> {
     let holders = queue.members.iter().filter_map(|entry| {
         let held = entry.held.as_ref()?;
-        let LockDelay { delay, at_least } = entry.aftermath;
+        let LockDelay { delay, at_least } = entry.lock_delay;
         Some((entry.until.after(delay).max(held.since.after(at_least)), &entry.owner))
     });
-    holders.chain(queue.shut.iter().map(|shut| (shut.until, &shut.by))).max_by_key(|(until, _)| *until)
+    holders
+        .chain(queue.cooldown.iter().map(|cooldown| (cooldown.until, &cooldown.by)))
+        .max_by_key(|(until, _)| *until)
 }
 
 impl ShedlockRow {
@@ -192,20 +194,20 @@ impl ShedlockRow {
         Some(QueueEntry {
             id: ClaimId::from_bytes(id.try_into().unwrap_or_default()),
             owner,
-            share: LockMode::EXCLUSIVE,
-            wanted: None,
-            reshape: 0,
-            turn: QueuePolicy::Any,
+            lock_mode: LockMode::EXCLUSIVE,
+            upgrade_to: None,
+            mode_sequence: 0,
+            queue_policy: QueuePolicy::Any,
             ttl: until.since(*since),
-            aftermath: LockDelay::NONE,
+            lock_delay: LockDelay::NONE,
             note: Note::NONE,
-            place: 0,
+            position: 0,
             since: *since,
             until: *until,
             renewed: *since,
-            held: Some(Held { token, first: token, run: 1, since: *since, renewals: 0, tenure: 1 }),
+            held: Some(Held { token, first: token, tokens: 1, since: *since, renewals: 0, tenure: 1 }),
             anchored: false,
-            life: None,
+            liveness_id: None,
         })
     }
 }

@@ -148,7 +148,7 @@ impl SingleQueries {
 fn expand(text: &str, dialect: &Dialect, tables: &str) -> Arc<str> {
     let words = [
         ("{unmarked}", "true".to_owned()),
-        ("{later}", dialect.later.to_owned()),
+        ("{later}", dialect.upsert_tombstone.to_owned()),
         ("{exclusive}", LockMode::EXCLUSIVE.take().to_string()),
         ("{waiter_ttl}", WAITER_TTL.as_micros().to_string()),
         ("{long_wait}", LONG_WAIT.as_micros().to_string()),
@@ -252,7 +252,7 @@ fn max_entries() -> Value {
 }
 
 fn marker_values(marker: &Marker) -> [Value; 2] {
-    [marker.kind.word().into(), (&marker.key).into()]
+    [marker.kind.as_str().into(), (&marker.key).into()]
 }
 
 fn lease_values(name: &LockName, id: ClaimId) -> [Value; 2] {
@@ -273,7 +273,19 @@ fn turn_values(claim: &Claim) -> [Value; 6] {
 /// Returns the parameters `$2` to `$19`.
 fn claim_values(claim: &Claim) -> [Value; 18] {
     let Claim {
-        name, id, owner, share, reshape, turn, ttl, note, aftermath, tokens, seen, not_after, ..
+        name,
+        id,
+        owner,
+        lock_mode,
+        mode_sequence,
+        queue_policy,
+        ttl,
+        note,
+        lock_delay,
+        tokens,
+        seen,
+        not_after,
+        ..
     } = claim;
     [
         name.as_str().into(),
@@ -283,13 +295,13 @@ fn claim_values(claim: &Claim) -> [Value; 18] {
         owner.pid.into(),
         (&owner.program).into(),
         (&owner.tag).into(),
-        share.take().into(),
-        share.of().into(),
-        (*reshape).into(),
-        encode_policy(*turn).into(),
+        lock_mode.take().into(),
+        lock_mode.of().into(),
+        (*mode_sequence).into(),
+        encode_policy(*queue_policy).into(),
         micros(*ttl),
-        micros(aftermath.delay),
-        micros(aftermath.at_least),
+        micros(lock_delay.delay),
+        micros(lock_delay.at_least),
         note.text().unwrap_or("").into(),
         (*tokens).max(1).into(),
         seen.map_or(0, Token::as_i64).into(),

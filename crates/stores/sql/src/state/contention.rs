@@ -22,9 +22,11 @@ pub(crate) enum Contention {
 
 impl Contention {
     pub(crate) fn of(queue: &Queue, own: ClaimId) -> Self {
-        match queue.shut {
+        match queue.cooldown {
             None if queue.members.iter().all(|entry| entry.id == own) => Self::None,
-            None if queue.members.iter().all(|entry| entry.share == LockMode::EXCLUSIVE) => Self::Exclusive,
+            None if queue.members.iter().all(|entry| entry.lock_mode == LockMode::EXCLUSIVE) => {
+                Self::Exclusive
+            }
             _ => Self::Mixed,
         }
     }

@@ -28,7 +28,7 @@ pub(crate) struct Blocker {
 impl Position {
     /// Returns a waiter's position in a queue that was read whole.
     pub(crate) fn of(loaded: &Loaded, claim: &Claim, state: &State, previous: Option<Self>) -> Option<Self> {
-        let place = waiting_entry(loaded, claim)?.place;
+        let place = waiting_entry(loaded, claim)?.position;
         let version = loaded.queue.version;
         let is_at_rest = previous.is_some_and(|previous| previous.version == version);
         let blocker = if is_at_rest { Blocker::of(loaded, claim, state, place) } else { None };
@@ -56,9 +56,11 @@ impl Blocker {
         let members = &loaded.queue.members;
         let lease_end = members.iter().filter(|entry| entry.held.is_some()).map(|lease| lease.until).min()?;
         let nearest = members.iter().rfind(|entry| {
-            entry.place < place && entry.until > now && admit(&[entry.share], claim.share) != Verdict::Admit
+            entry.position < place
+                && entry.until > now
+                && admit(&[entry.lock_mode], claim.lock_mode) != Verdict::Admit
         })?;
-        let blocker = Self { place: nearest.place, ahead, lease_end };
+        let blocker = Self { place: nearest.position, ahead, lease_end };
         // The next refresh comes within `MAX_WAITER_POLL`.
         blocker.outlasts_next_poll(now.after(MAX_WAITER_POLL)).then_some(blocker)
     }
@@ -102,7 +104,8 @@ mod tests {
     /// Returns a queue in which the first claim holds the lock from 1 s to 11 s, and the last claim.
     fn queue_of(modes: &[LockMode]) -> (Loaded, Claim) {
         let ttl = Duration::from_secs(10);
-        let mut claims: Vec<_> = modes.iter().map(|&share| Claim { share, ttl, ..claim("job") }).collect();
+        let mut claims: Vec<_> =
+            modes.iter().map(|&lock_mode| Claim { lock_mode, ttl, ..claim("job") }).collect();
         let mut queue = Queue::default();
         for claim in &claims {
             queue.claim(at(1000), claim, &mut Counter::default(), None).unwrap();

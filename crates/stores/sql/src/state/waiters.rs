@@ -45,7 +45,7 @@ impl Waiters {
         timed: Option<&TimedStatus>,
         early: Option<EarlySubscription>,
     ) {
-        let may_wait = claim.turn != QueuePolicy::Now && claim.succeeds.is_none();
+        let may_wait = claim.queue_policy != QueuePolicy::Now && claim.succeeds.is_none();
         let waits =
             |timed: &&TimedStatus| matches!(timed.status.state, State::Waiting { .. } | State::Closed(_));
         let Some(timed) = timed.filter(|timed| may_wait && waits(timed)) else {

@@ -15,22 +15,22 @@ pub(crate) struct Writes {
     new_tombstones: Vec<Vec<Value>>,
     /// Lock rows whose counters changed but whose cooldown did not.
     counters: Vec<Vec<Value>>,
-    shut: Vec<Vec<Value>>,
+    cooldowns: Vec<Vec<Value>>,
 }
 
 impl Writes {
     /// Records the difference between `before` and `after`. `last` is the last token issued for the lock.
     pub(crate) fn diff(&mut self, name: &LockName, before: &Loaded, after: &Queue, last: u64) {
-        let Queue { members, shut, tombstones, version } = after;
+        let Queue { members, cooldown, tombstones, version } = after;
         let text = Value::from(name.as_str());
         let find = |queue: &[QueueEntry], wanted: &QueueEntry| {
-            queue.iter().position(|other| (other.place, other.id) == (wanted.place, wanted.id))
+            queue.iter().position(|other| (other.position, other.id) == (wanted.position, wanted.id))
         };
         for deleted in before.queue.members.iter().filter(|old| find(members, old).is_none()) {
-            self.deleted.push(vec![text.clone(), number(deleted.place)]);
+            self.deleted.push(vec![text.clone(), number(deleted.position)]);
         }
         for entry in members {
-            let place = [text.clone(), number(entry.place), entry.id.to_bytes().into()];
+            let place = [text.clone(), number(entry.position), entry.id.to_bytes().into()];
             match find(&before.queue.members, entry).map(|index| &before.queue.members[index]) {
                 None => self.inserted.push(place.into_iter().chain(columns(entry)).collect()),
                 Some(old) if old != entry => {
@@ -52,9 +52,9 @@ impl Writes {
         let ahead = before.written.is_some_and(|written| written > before.at.boot);
         let now = micros_floor(before.at.boot);
         let lock_row = [number(version), number(last), now.clone()];
-        if *shut != before.queue.shut {
-            self.shut.push(
-                lock_row.into_iter().chain(cooldown_columns(shut.as_ref(), now)).chain([text]).collect(),
+        if *cooldown != before.queue.cooldown {
+            self.cooldowns.push(
+                lock_row.into_iter().chain(cooldown_columns(cooldown.as_ref(), now)).chain([text]).collect(),
             );
         } else if version != before.queue.version || last != before.last || ahead {
             self.counters.push([text].into_iter().chain(lock_row).collect());
@@ -63,7 +63,7 @@ impl Writes {
 
     /// Returns the statements. Deletes come before inserts, which may reuse a position.
     pub(crate) fn statements(self, queries: &Queries) -> Vec<Statement> {
-        let Self { deleted, inserted, updated, new_tombstones, counters, shut } = self;
+        let Self { deleted, inserted, updated, new_tombstones, counters, cooldowns } = self;
         let change = |text| move |values| Statement::new(text, values);
         let mut all: Vec<Statement> = Vec::new();
         all.extend(deleted.into_iter().map(change(&queries.delete_claim)));
@@ -71,7 +71,7 @@ impl Writes {
         all.extend(updated.into_iter().map(change(&queries.update_claim)));
         all.extend(queries.upsert_tombstones.of(new_tombstones));
         all.extend(queries.upsert_counters.of(counters));
-        all.extend(shut.into_iter().map(change(&queries.update_lock)));
+        all.extend(cooldowns.into_iter().map(change(&queries.update_lock)));
         all
     }
 }

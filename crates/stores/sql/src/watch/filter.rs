@@ -20,7 +20,9 @@ pub(crate) fn is_informative(
     match kind {
         Notification::Go => !(is_ready(before) && is_ready(after)),
         Notification::Look => {
-            before.shut.is_some() || after.shut.is_some() || after.members.iter().any(expires_before_poll)
+            before.cooldown.is_some()
+                || after.cooldown.is_some()
+                || after.members.iter().any(expires_before_poll)
         }
     }
 }
@@ -46,7 +48,7 @@ mod tests {
     fn handoff_sends_one_notification_and_another_for_a_short_lease() {
         for (ttl, extra) in [(MAX_WAITER_POLL, vec![]), (MAX_WAITER_POLL / 2, vec![Notification::Look])] {
             let [first, second, third] =
-                [(); 3].map(|()| Claim { ttl, turn: QueuePolicy::Fifo, ..claim("job") });
+                [(); 3].map(|()| Claim { ttl, queue_policy: QueuePolicy::Fifo, ..claim("job") });
             let state = |queue: &mut Queue, claim| {
                 notifications(queue, |queue| {
                     drop(queue.claim(AT, claim, &mut Counter { last: 0 }, None).unwrap())

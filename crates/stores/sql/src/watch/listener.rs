@@ -59,7 +59,7 @@ async fn listen<D: Database>(watcher: &Watcher<D>) {
             Some(payload) => Notice::parse(payload).into_iter().for_each(|notice| watcher.deliver(notice)),
         };
         tokio::select! {
-            ended = watcher.hear(&callback) => {
+            ended = watcher.listen_dedicated(&callback) => {
                 if let Err(failure) = ended {
                     tracing::debug!(
                         target: LOG_TARGET,
@@ -147,10 +147,10 @@ impl<D: Database> Watcher<D> {
     }
 
     /// Listens until the connection ends. A client with few connections listens on its pooled one, if it can.
-    async fn hear(&self, callback: ListenCallback<'_>) -> Result<()> {
+    async fn listen_dedicated(&self, callback: ListenCallback<'_>) -> Result<()> {
         let pool = &self.client.pool;
         if !pool.has_few_connections() {
-            return pool.database.hear(&self.listener_id, callback).await;
+            return pool.database.listen_dedicated(&self.listener_id, callback).await;
         }
         let mut conn = pool.checkout(Priority::Normal).await?;
         let listening =

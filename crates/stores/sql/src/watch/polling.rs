@@ -47,20 +47,22 @@ pub(super) fn by_expected_turn(loaded: &Loaded, id: ClaimId, round_trip: Duratio
     let changed = holders().map(|held| held.since).max().or(loaded.written).unwrap_or(own.since);
     let unchanged_for = loaded.at.boot.since(changed.max(own.since));
     // Readers enter together, and the holders of a semaphore take their turns side by side.
-    let blocks = |other: &&QueueEntry| own.share != LockMode::SHARED || other.share != LockMode::SHARED;
+    let blocks =
+        |other: &&QueueEntry| own.lock_mode != LockMode::SHARED || other.lock_mode != LockMode::SHARED;
     let turns = count(waiters_ahead(loaded, own).filter(blocks)) / count(holders()).max(1);
     let fastest_turn = MIN_TURN + 2 * round_trip;
     let turn = fastest_turn + unchanged_for / TURN_DIVISOR;
     let expected = turn.saturating_mul(turns).saturating_add(unchanged_for / POLLS_PER_WAIT);
     // Each poll reads the whole queue, so the back of a long one does not poll before its turn can have come.
-    let writers = waiters_ahead(loaded, own).filter(|other| other.share == LockMode::EXCLUSIVE);
+    let writers = waiters_ahead(loaded, own).filter(|other| other.lock_mode == LockMode::EXCLUSIVE);
     let interval = expected.min(LONG_WAIT_POLL).max(fastest_turn.saturating_mul(count(writers)));
     // Waiters that started together drift apart.
     interval.mul_f64(1.0 - fastrand::f64() / 5.0).max(MIN_POLL)
 }
 
 fn waiters_ahead<'a>(loaded: &'a Loaded, own: &'a QueueEntry) -> impl Iterator<Item = &'a QueueEntry> {
-    let ahead = |entry: &&QueueEntry| own.held.is_none() && entry.held.is_none() && entry.place < own.place;
+    let ahead =
+        |entry: &&QueueEntry| own.held.is_none() && entry.held.is_none() && entry.position < own.position;
     loaded.queue.members.iter().filter(ahead)
 }
 
@@ -93,8 +95,8 @@ mod tests {
         let mut queue = Queue::default();
         let mut counter = Counter::default();
         queue.claim(at(NOW - held_for), &claim("job"), &mut counter, None).unwrap();
-        for &share in waiters {
-            queue.claim(at(NOW - waited), &Claim { share, ..claim("job") }, &mut counter, None).unwrap();
+        for &lock_mode in waiters {
+            queue.claim(at(NOW - waited), &Claim { lock_mode, ..claim("job") }, &mut counter, None).unwrap();
         }
         let id = queue.members.last().unwrap().id;
         let loaded =

@@ -121,7 +121,7 @@ impl Liveness {
             if (expired && !anchored) || (!holds && found_live_waiter) {
                 continue;
             }
-            match entry.life.as_ref().map_or(Status::Unknown, |life| self.status(life)) {
+            match entry.liveness_id.as_ref().map_or(Status::Unknown, |life| self.status(life)) {
                 Status::Dead => dead.push(entry.id),
                 // Check again when the client dies or this extension ends.
                 Status::Alive if expired => entry.until = now.after(ANCHOR_EXTENSION),
@@ -132,7 +132,7 @@ impl Liveness {
         }
         let starts_cooldown = |entry: &QueueEntry| {
             let early = entry.until > now || entry.anchored;
-            early && entry.held.is_some() && entry.aftermath != LockDelay::NONE && dead.contains(&entry.id)
+            early && entry.held.is_some() && entry.lock_delay != LockDelay::NONE && dead.contains(&entry.id)
         };
         let starts_cooldown = queue.members.iter().any(starts_cooldown);
         queue.sweep(now, |entry| dead.contains(&entry.id));
@@ -140,7 +140,7 @@ impl Liveness {
     }
 
     /// Returns a duplicate of the liveness descriptor, creating the liveness file if needed.
-    pub(crate) fn anchor(&mut self) -> Result<LivenessHandle> {
+    pub(crate) fn liveness_handle(&mut self) -> Result<LivenessHandle> {
         let life = match self.mine.take() {
             Some(life) => life,
             None => self.dir.register()?,

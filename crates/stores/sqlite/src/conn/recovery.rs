@@ -28,11 +28,11 @@ pub(crate) fn after_reboot(connection: &Connection, time: &HostTime) -> Result<(
         let sql = format!("UPDATE {table} SET made = ?1 - max(0, ?2 - made_wall) * 1000");
         connection.execute(&sql, [now, wall])?;
     }
-    for (name, shut) in left {
+    for (name, cooldown) in left {
         let before = load_queue(connection, &name, time.now())?;
-        let cooldowns = before.shut.clone().into_iter().chain([shut]);
+        let cooldowns = before.cooldown.clone().into_iter().chain([cooldown]);
         let after = Queue {
-            shut: cooldowns.reduce(StoredCooldown::longer),
+            cooldown: cooldowns.reduce(StoredCooldown::longer),
             version: before.version + 1,
             ..before.clone()
         };
@@ -57,12 +57,13 @@ fn cooldowns_after_reboot(
         let wall = unsigned(row.get(2)?);
         let name = parse_name(&name)?;
         let queue = rows::load(connection, &name, None)?;
-        let Some(entry) = queue.members.into_iter().find(|entry| entry.place == place) else { continue };
+        let Some(entry) = queue.members.into_iter().find(|entry| entry.position == place) else { continue };
         let lasting = remaining_cooldown(&entry, wall, time.wall_micros());
         if !lasting.is_zero() {
-            let shut = StoredCooldown { until: time.now().after(lasting), by: entry.owner, note: Note::NONE };
-            let shut = left.remove(&name).into_iter().chain([shut]).reduce(StoredCooldown::longer);
-            left.extend(shut.map(|shut| (name, shut)));
+            let cooldown =
+                StoredCooldown { until: time.now().after(lasting), by: entry.owner, note: Note::NONE };
+            let cooldown = left.remove(&name).into_iter().chain([cooldown]).reduce(StoredCooldown::longer);
+            left.extend(cooldown.map(|cooldown| (name, cooldown)));
         }
     }
     Ok(left)
@@ -72,8 +73,8 @@ fn cooldowns_after_reboot(
 /// last renewal, needed because its boot-clock timestamps mean nothing in this boot.
 fn remaining_cooldown(entry: &QueueEntry, renewed: u64, now: u64) -> Duration {
     let Some(held) = &entry.held else { return Duration::ZERO };
-    let delay = entry.aftermath.delay;
-    let at_least = entry.aftermath.at_least;
+    let delay = entry.lock_delay.delay;
+    let at_least = entry.lock_delay.at_least;
     // The lease ended at an unknown time, so assume the latest possible one.
     let end = renewed.saturating_add(micros(entry.until.since(entry.renewed))).min(now);
     let granted = renewed.saturating_sub(micros(entry.renewed.since(held.since)));
@@ -97,7 +98,7 @@ pub(crate) fn after_copy(connection: &Connection, run_dir: &RunDir, time: &HostT
     let known: Vec<(String, Option<String>)> = known.collect::<rusqlite::Result<_>>()?;
     let alive: BTreeSet<&str> =
         known.iter().filter_map(|(_, life)| life.as_deref()).filter(|life| run_dir.is_alive(life)).collect();
-    let is_alive = |entry: &QueueEntry| entry.life.as_deref().is_some_and(|life| alive.contains(life));
+    let is_alive = |entry: &QueueEntry| entry.liveness_id.as_deref().is_some_and(|life| alive.contains(life));
     let names: BTreeSet<&str> = known.iter().map(|(name, _)| name.as_str()).collect();
     for name in names {
         let name = parse_name(name)?;

@@ -24,7 +24,7 @@ pub(crate) async fn claim_unless_marked(
     if let Some(existing) = super::marker(client, marker.kind, &marker.name, &marker.key).await? {
         return Ok(UnlessMarked::Marked(Box::new(existing)));
     }
-    let attempt = Claim { turn: QueuePolicy::Now, ..claim.clone() };
+    let attempt = Claim { queue_policy: QueuePolicy::Now, ..claim.clone() };
     let Operation { name, options, needs_liveness, work: mut submit } =
         acquire::operation(client, &attempt, ClaimKind::Ordinary, lifetime);
     let Marker { kind, name: _, key, by, text, .. } = marker.clone();
@@ -42,7 +42,7 @@ pub(crate) async fn claim_unless_marked(
             "INSERT OR REPLACE INTO mark (kind, name, key, made_by, text, made, made_wall, until, until_wall, lasting)
              VALUES (?, ?, ?, ?, ?, 0, 0, 0, 0, 0)",
         )?;
-        reserve.execute(params![kind.word(), lock.as_str(), key, by, "-".repeat(text.len())])?;
+        reserve.execute(params![kind.as_str(), lock.as_str(), key, by, "-".repeat(text.len())])?;
         Ok(UnlessMarked::Granted(status))
     };
     client.run_batched(Op::Claim, Operation { name, options, needs_liveness, work: Box::new(work) }).await

@@ -109,8 +109,8 @@ fn set_liveness(queue: &mut Queue, claim: &Claim, life: &Arc<str>, lifetime: Lif
     let is_detached = lifetime == Lifetime::Detached || claim.succeeds.is_some() && claim.owner.pid == 0;
     if let Some(entry) = queue.members.iter_mut().find(|entry| entry.id == claim.id) {
         let life = (!is_detached || entry.held.is_none()).then_some(life);
-        if entry.life.as_ref() != life {
-            entry.life = life.cloned();
+        if entry.liveness_id.as_ref() != life {
+            entry.liveness_id = life.cloned();
         }
     }
 }

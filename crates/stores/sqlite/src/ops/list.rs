@@ -63,7 +63,7 @@ impl Db {
             let unexpired: bool = row.get(unexpired_column)?;
             let has_cooldown: bool = row.get(has_cooldown_column)?;
             let in_use = unexpired && !life.is_some_and(|life| self.liveness.is_dead(&life.into()));
-            if in_use || (has_cooldown && self.read_queue(&name, at)?.shut.is_some()) {
+            if in_use || (has_cooldown && self.read_queue(&name, at)?.cooldown.is_some()) {
                 names.push(name);
             }
         }

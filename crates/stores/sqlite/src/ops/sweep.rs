@@ -92,7 +92,7 @@ impl Step<'_> {
     }
 
     fn markers(&mut self, kind: MarkerKind) -> Result<Swept> {
-        let rows = format!("FROM mark WHERE kind = '{}'", kind.word());
+        let rows = format!("FROM mark WHERE kind = '{}'", kind.as_str());
         let query = format!(
             "SELECT name, count(*), sum(until <= ?2) {rows} AND name > ?1 GROUP BY name ORDER BY name"
         );

@@ -59,7 +59,7 @@ pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>
             tag: row.get(COOLDOWN.tag)?,
         };
         let note = note(row, COOLDOWN.note)?;
-        queue.shut = Some(StoredCooldown { until: from_sql(row.get(COOLDOWN.until)?), by, note });
+        queue.cooldown = Some(StoredCooldown { until: from_sql(row.get(COOLDOWN.until)?), by, note });
     }
     if let Some(id) = id {
         let mut query = connection.prepare_cached("SELECT until FROM tombstone WHERE id = ? AND name = ?")?;
@@ -78,7 +78,7 @@ fn decode_entry(row: &Row<'_>) -> Result<QueueEntry> {
         Some(number) => Some(Held {
             token: decode_token(number)?,
             first: decode_token(row.get(MEMBER.first)?)?,
-            run: row.get(MEMBER.run)?,
+            tokens: row.get(MEMBER.run)?,
             since: from_sql(row.get(MEMBER.held_since)?),
             renewals: row.get(MEMBER.renewals)?,
             tenure: row.get(MEMBER.tenure)?,
@@ -97,23 +97,23 @@ fn decode_entry(row: &Row<'_>) -> Result<QueueEntry> {
             program: row.get(MEMBER.program)?,
             tag: row.get(MEMBER.tag)?,
         },
-        share: share(row.get(MEMBER.take)?)?,
-        wanted: row.get::<_, Option<u32>>(MEMBER.wants)?.map(share).transpose()?,
-        reshape: row.get(MEMBER.reshape)?,
-        turn: decode_policy(turn)?,
+        lock_mode: share(row.get(MEMBER.take)?)?,
+        upgrade_to: row.get::<_, Option<u32>>(MEMBER.wants)?.map(share).transpose()?,
+        mode_sequence: row.get(MEMBER.reshape)?,
+        queue_policy: decode_policy(turn)?,
         ttl: duration(row.get(MEMBER.ttl)?),
-        aftermath: LockDelay {
+        lock_delay: LockDelay {
             delay: duration(row.get(MEMBER.delay)?),
             at_least: duration(row.get(MEMBER.at_least)?),
         },
         note: note(row, MEMBER.note)?,
-        place: unsigned(row.get(MEMBER.place)?),
+        position: unsigned(row.get(MEMBER.place)?),
         since: from_sql(row.get(MEMBER.since)?),
         until: from_sql(row.get(MEMBER.until)?),
         renewed: from_sql(row.get(MEMBER.renewed)?),
         held,
         anchored: row.get(MEMBER.anchored)?,
-        life: life.map(Into::into),
+        liveness_id: life.map(Into::into),
     })
 }
 
@@ -157,18 +157,18 @@ pub(crate) fn save(
     time: &HostTime,
 ) -> Result<()> {
     check_length(after)?;
-    let Queue { members, shut, tombstones, version } = after;
+    let Queue { members, cooldown, tombstones, version } = after;
     let version = to_sql(*version);
     // At least one row must store the queue's new version.
     let mut version_stored = after.version == before.version;
     // Queues may be long and are sorted by position, so use binary search.
     let same = |queue: &[QueueEntry], wanted: &QueueEntry| -> Option<usize> {
-        let found = queue.binary_search_by_key(&wanted.place, |entry| entry.place).ok()?;
+        let found = queue.binary_search_by_key(&wanted.position, |entry| entry.position).ok()?;
         is_same(&queue[found], wanted).then_some(found)
     };
     for removed in before.members.iter().filter(|old| same(members, old).is_none()) {
         let mut delete = connection.prepare_cached("DELETE FROM member WHERE name = ? AND place = ?")?;
-        delete.execute(params![name.as_str(), to_sql(removed.place)])?;
+        delete.execute(params![name.as_str(), to_sql(removed.position)])?;
     }
     for entry in members {
         match same(&before.members, entry).map(|index| &before.members[index]) {
@@ -181,13 +181,13 @@ pub(crate) fn save(
     for (id, until) in tombstones.iter().filter(|(id, until)| before.tombstones.until(*id) != Some(*until)) {
         insert_tombstone(connection, name, id, until)?;
     }
-    if *shut != before.shut {
-        match shut {
+    if *cooldown != before.cooldown {
+        match cooldown {
             None => {
                 connection.prepare_cached("DELETE FROM closure WHERE name = ?")?.execute([name.as_str()])?;
             }
-            Some(shut) => {
-                insert_cooldown(connection, name, version, shut, time)?;
+            Some(cooldown) => {
+                insert_cooldown(connection, name, version, cooldown, time)?;
                 version_stored = true;
             }
         }
@@ -196,8 +196,8 @@ pub(crate) fn save(
         let mut store_version =
             connection.prepare_cached("UPDATE member SET version = ? WHERE name = ? AND place = ?")?;
         if let Some(first) = members.first() {
-            store_version.execute(params![version, name.as_str(), to_sql(first.place)])?;
-        } else if shut.is_some() {
+            store_version.execute(params![version, name.as_str(), to_sql(first.position)])?;
+        } else if cooldown.is_some() {
             let mut store_version =
                 connection.prepare_cached("UPDATE closure SET version = ? WHERE name = ?")?;
             store_version.execute(params![version, name.as_str()])?;
@@ -213,23 +213,23 @@ fn is_same(old: &QueueEntry, new: &QueueEntry) -> bool {
     let QueueEntry {
         id,
         owner,
-        share: _,
-        wanted: _,
-        reshape: _,
-        turn,
+        lock_mode: _,
+        upgrade_to: _,
+        mode_sequence: _,
+        queue_policy,
         ttl,
-        aftermath: _,
-        place,
+        lock_delay: _,
+        position,
         since,
         note: _,
         until: _,
         renewed: _,
         held: _,
         anchored: _,
-        life: _,
+        liveness_id: _,
     } = old;
-    let place = (*id, *place, *since) == (new.id, new.place, new.since);
-    place && *owner == new.owner && (*turn, *ttl) == (new.turn, new.ttl)
+    let position = (*id, *position, *since) == (new.id, new.position, new.since);
+    position && *owner == new.owner && (*queue_policy, *ttl) == (new.queue_policy, new.ttl)
 }
 
 fn insert(
@@ -242,22 +242,22 @@ fn insert(
     let QueueEntry {
         id,
         owner,
-        share,
-        wanted,
-        reshape,
-        turn,
+        lock_mode,
+        upgrade_to,
+        mode_sequence,
+        queue_policy,
         ttl,
-        aftermath,
+        lock_delay,
         note,
-        place,
+        position,
         since,
         until,
         renewed,
         held,
         anchored,
-        life,
+        liveness_id,
     } = entry;
-    let LockDelay { delay, at_least } = aftermath;
+    let LockDelay { delay, at_least } = lock_delay;
     let Owner { host, user, pid, program, tag } = owner;
     let held = HeldColumns::of(held.as_ref());
     let mut insert = connection.prepare_cached(
@@ -268,18 +268,18 @@ fn insert(
     )?;
     insert.execute(params![
         name.as_str(),
-        to_sql(*place),
+        to_sql(*position),
         version,
         id.to_bytes(),
-        life.as_deref(),
+        liveness_id.as_deref(),
         host,
         user,
         pid,
         program,
         tag,
-        share.take(),
-        share.of(),
-        encode_policy(*turn),
+        lock_mode.take(),
+        lock_mode.of(),
+        encode_policy(*queue_policy),
         nanos(*ttl),
         note.text().unwrap_or(""),
         encode_time(*since),
@@ -292,8 +292,8 @@ fn insert(
         held.renewals,
         held.tenure,
         anchored,
-        wanted.map(LockMode::take),
-        reshape,
+        upgrade_to.map(LockMode::take),
+        mode_sequence,
         nanos(*delay),
         nanos(*at_least),
         wall_at(time, *renewed),
@@ -312,20 +312,20 @@ fn update(
     let QueueEntry {
         id: _,
         owner: _,
-        share,
-        wanted,
-        reshape,
-        turn: _,
+        lock_mode,
+        upgrade_to,
+        mode_sequence,
+        queue_policy: _,
         ttl: _,
-        aftermath: _,
+        lock_delay: _,
         note,
-        place,
+        position,
         since: _,
         until,
         renewed,
         held,
         anchored: _,
-        life,
+        liveness_id,
     } = entry;
     let held = HeldColumns::of(held.as_ref());
     let mut update = connection.prepare_cached(
@@ -335,10 +335,10 @@ fn update(
     )?;
     update.execute(params![
         version,
-        life.as_deref(),
-        share.take(),
-        wanted.map(LockMode::take),
-        reshape,
+        liveness_id.as_deref(),
+        lock_mode.take(),
+        upgrade_to.map(LockMode::take),
+        mode_sequence,
         note.text().unwrap_or(""),
         encode_time(*until),
         encode_time(*renewed),
@@ -350,7 +350,7 @@ fn update(
         held.renewals,
         held.tenure,
         name.as_str(),
-        to_sql(*place),
+        to_sql(*position),
     ])?;
     Ok(())
 }
@@ -368,11 +368,13 @@ struct HeldColumns {
 
 impl HeldColumns {
     fn of(held: Option<&Held>) -> Self {
-        let Some(Held { token, first, run, since, renewals, tenure }) = held else { return Self::default() };
+        let Some(Held { token, first, tokens, since, renewals, tenure }) = held else {
+            return Self::default();
+        };
         Self {
             token: Some(token.as_i64()),
             first: Some(first.as_i64()),
-            run: Some(*run),
+            run: Some(*tokens),
             since: Some(encode_time(*since)),
             renewals: Some(*renewals),
             tenure: Some(*tenure),
@@ -443,5 +445,5 @@ pub(crate) fn parse_name(text: &str) -> Result<LockName> {
 
 /// Returns whether the queue has no rows, and so no stored version.
 pub(crate) fn has_no_rows(queue: &Queue) -> bool {
-    queue.members.is_empty() && queue.shut.is_none()
+    queue.members.is_empty() && queue.cooldown.is_none()
 }

@@ -68,7 +68,7 @@ impl WriteOptions {
     /// Returns the options for writing the leases of `claims`. The write is durable if any claim has a lock delay or
     /// `at_least`, because the resulting cooldown must survive a power cut.
     pub(crate) fn for_claims<'a>(claims: impl IntoIterator<Item = &'a Claim>) -> Self {
-        let has_cooldown = |claim: &Claim| claim.aftermath != LockDelay::NONE;
+        let has_cooldown = |claim: &Claim| claim.lock_delay != LockDelay::NONE;
         Self { durable: claims.into_iter().any(has_cooldown), releases: false }
     }
 }

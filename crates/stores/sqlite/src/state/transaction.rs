@@ -99,7 +99,7 @@ impl Transaction<'_> {
 
     fn collect_messages(&mut self, name: &LockName, before: &Queue, after: &Queue) {
         let message = |(entry, kind): (&QueueEntry, Notification)| {
-            let to = entry.life.clone()?;
+            let to = entry.liveness_id.clone()?;
             let tag = WaiterTag::of(entry.id);
             Some(Message { to, tag, kind, name: name.clone() })
         };

@@ -34,13 +34,13 @@ fn claim() -> Claim {
         name: LockName::parse("a").unwrap(),
         id: ClaimId::random().unwrap(),
         owner: Arc::default(),
-        share: LockMode::EXCLUSIVE,
-        reshape: 0,
-        turn: QueuePolicy::Now,
+        lock_mode: LockMode::EXCLUSIVE,
+        mode_sequence: 0,
+        queue_policy: QueuePolicy::Now,
         ttl: Duration::from_secs(30),
         note: Note::NONE,
         anchored: false,
-        aftermath: LockDelay::NONE,
+        lock_delay: LockDelay::NONE,
         succeeds: None,
         tokens: 1,
         seen: None,
@@ -100,8 +100,8 @@ async fn claim_with_a_lock_delay_waits_for_the_disk_only_if_it_is_granted() {
                  CREATE TEMP TRIGGER audit AFTER INSERT ON member
                  BEGIN INSERT INTO audit SELECT synchronous FROM pragma_synchronous; END";
     client.run(Op::Check, None, |db, _| Ok(db.connection.execute_batch(audit)?)).await.unwrap();
-    let aftermath = LockDelay { delay: Duration::from_secs(60), at_least: Duration::ZERO };
-    let delayed = || Claim { aftermath, turn: QueuePolicy::Fifo, ..claim() };
+    let lock_delay = LockDelay { delay: Duration::from_secs(60), at_least: Duration::ZERO };
+    let delayed = || Claim { lock_delay, queue_policy: QueuePolicy::Fifo, ..claim() };
     assert!(holds(&store, &delayed()).await);
     assert!(!holds(&store, &delayed()).await);
     store.claim_all(&[Claim { name: LockName::parse("b").unwrap(), ..delayed() }]).await.unwrap();

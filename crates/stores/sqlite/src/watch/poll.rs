@@ -40,15 +40,17 @@ impl Db {
             let before = position.and_then(|index| index.checked_sub(1));
             for (index, entry) in queue.members.iter().enumerate() {
                 let matters = Some(index) != position && (entry.held.is_some() || Some(index) == before);
-                if let Some(life) = entry.life.as_ref().filter(|_| matters && blockers.len() < MAX_WATCHED)
+                if let Some(life) =
+                    entry.liveness_id.as_ref().filter(|_| matters && blockers.len() < MAX_WATCHED)
                     && !db.liveness.is_mine(life)
                     && !blockers.contains(life)
                 {
                     blockers.push(life.clone());
                 }
             }
-            let detached =
-                position.and_then(|index| queue.members.get(index)).is_some_and(|entry| entry.life.is_none());
+            let detached = position
+                .and_then(|index| queue.members.get(index))
+                .is_some_and(|entry| entry.liveness_id.is_none());
             let readiness = match watch {
                 // Make the waiter claim again, which stores the cooldown. Otherwise every poll would restart
                 // it.

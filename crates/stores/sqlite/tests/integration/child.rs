@@ -30,7 +30,7 @@ async fn run_role() {
         // Holds a read lock until the parent sends a line, and exits after a second line.
         "read" => {
             let store = open(path);
-            let mine = Claim { share: LockMode::SHARED, ..claim("a", QueuePolicy::Any) };
+            let mine = Claim { lock_mode: LockMode::SHARED, ..claim("a", QueuePolicy::Any) };
             acquire(&store, &mine).await;
             send_to_parent("reading");
             recv_from_parent();
@@ -41,22 +41,22 @@ async fn run_role() {
         // Holds a read lock with a pending upgrade until the parent sends a line.
         "upgrade" => {
             let store = open(path);
-            let mine = Claim { share: LockMode::UPGRADEABLE, ..claim("a", QueuePolicy::Any) };
+            let mine = Claim { lock_mode: LockMode::UPGRADEABLE, ..claim("a", QueuePolicy::Any) };
             acquire(&store, &mine).await;
-            let upgrade = Claim { share: LockMode::EXCLUSIVE, reshape: 1, ..mine.clone() };
+            let upgrade = Claim { lock_mode: LockMode::EXCLUSIVE, mode_sequence: 1, ..mine.clone() };
             store.claim(&upgrade, ClaimKind::Ordinary).await.unwrap();
             send_to_parent("upgrading");
             recv_from_parent();
-            store.claim(&Claim { reshape: 2, ..mine }, ClaimKind::Ordinary).await.unwrap();
+            store.claim(&Claim { mode_sequence: 2, ..mine }, ClaimKind::Ordinary).await.unwrap();
             recv_from_parent();
         }
         // Holds a lease with the given lock delay and minimum hold time, in milliseconds.
         "lock-delay" => {
             let delay = Duration::from_millis(args[1].parse().unwrap());
             let at_least = Duration::from_millis(args[2].parse().unwrap());
-            let aftermath = LockDelay { delay, at_least };
+            let lock_delay = LockDelay { delay, at_least };
             let store = open(path);
-            let mine = Claim { aftermath, ..claim("a", QueuePolicy::Any) };
+            let mine = Claim { lock_delay, ..claim("a", QueuePolicy::Any) };
             acquire(&store, &mine).await;
             send_to_parent("held");
             recv_from_parent();
@@ -124,7 +124,7 @@ async fn run_role() {
             acquire(&store, &claim("a", QueuePolicy::Any)).await;
             let mut heir = std::process::Command::new(std::env::current_exe().unwrap());
             heir.args(std::env::args().skip(1)).env("LEASEHOLD_TEST_PART", "idle\n-");
-            drop(heir.stderr(store.anchor().await.unwrap().unwrap()).spawn().unwrap());
+            drop(heir.stderr(store.liveness_handle().await.unwrap().unwrap()).spawn().unwrap());
         }
         "idle" => drop(recv_from_parent()),
         // Forks with the store open. Both processes then wait for the end of their input.

@@ -73,10 +73,13 @@ async fn lock_delay_starts_when_the_anchor_closes() {
     let clock = Clock::frozen();
     let store = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
     let holder = SqliteStore::open_with(&url(&path), clock.clone()).unwrap();
-    let anchored =
-        Claim { anchored: true, aftermath: delayed(Duration::from_secs(60)), ..claim("a", QueuePolicy::Now) };
+    let anchored = Claim {
+        anchored: true,
+        lock_delay: delayed(Duration::from_secs(60)),
+        ..claim("a", QueuePolicy::Now)
+    };
     granted(&holder.claim(&anchored, ClaimKind::Ordinary).await.unwrap());
-    let anchor = holder.anchor().await.unwrap();
+    let anchor = holder.liveness_handle().await.unwrap();
     // Advance far past the TTL with no request in between.
     clock.advance(Duration::from_secs(3600));
     drop((anchor, holder));
@@ -118,7 +121,7 @@ async fn cooldown_after_a_reboot_follows_the_wall_clock() {
     let lease = |text, delay, at_least| {
         let delay = Duration::from_secs(delay);
         let at_least = Duration::from_secs(at_least);
-        Claim { aftermath: LockDelay { delay, at_least }, ..claim(text, QueuePolicy::Now) }
+        Claim { lock_delay: LockDelay { delay, at_least }, ..claim(text, QueuePolicy::Now) }
     };
     let claims = [lease("delay", 600, 0), lease("least", 0, 600), lease("none", 0, 0), lease("over", 20, 90)];
     // The reboot comes 10 s into the 30 s TTL, and the machine is off for 100 s.
@@ -138,8 +141,8 @@ async fn cooldown_after_a_reboot_follows_the_wall_clock() {
 async fn reboot_into_1970_extends_no_cooldown() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("locks.db");
-    let aftermath = LockDelay { delay: Duration::from_secs(60), at_least: Duration::from_secs(600) };
-    let lease = Claim { aftermath, ..claim("a", QueuePolicy::Now) };
+    let lock_delay = LockDelay { delay: Duration::from_secs(60), at_least: Duration::from_secs(600) };
+    let lease = Claim { lock_delay, ..claim("a", QueuePolicy::Now) };
     let store = reopen_after_reboot(&path, &[lease], Duration::from_secs(10), -1_700_000_000).await;
     assert_eq!(left(&store, "a").await, Some(Duration::from_secs(600)));
 }
@@ -148,9 +151,10 @@ async fn reboot_into_1970_extends_no_cooldown() {
 async fn longer_cooldown_wins_after_a_reboot() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("locks.db");
-    let share = LockMode::SHARED;
-    let cooldown = Claim { share, ..claim("a", QueuePolicy::Now) };
-    let dies = Claim { share, aftermath: delayed(Duration::from_secs(60)), ..claim("a", QueuePolicy::Now) };
+    let lock_mode = LockMode::SHARED;
+    let cooldown = Claim { lock_mode, ..claim("a", QueuePolicy::Now) };
+    let dies =
+        Claim { lock_mode, lock_delay: delayed(Duration::from_secs(60)), ..claim("a", QueuePolicy::Now) };
     let store = open(&path);
     granted(&store.claim(&cooldown, ClaimKind::Ordinary).await.unwrap());
     granted(&store.claim(&dies, ClaimKind::Ordinary).await.unwrap());
@@ -170,7 +174,7 @@ async fn restored_copy_ends_only_the_leases_of_dead_holders() {
     let mut dead = ChildProcess::start("lock-delay", &[path.to_str().unwrap(), "3600000", "0"]);
     dead.recv();
     let alive = open(&path);
-    let mine = Claim { aftermath: delayed(Duration::from_secs(60)), ..claim("mine", QueuePolicy::Now) };
+    let mine = Claim { lock_delay: delayed(Duration::from_secs(60)), ..claim("mine", QueuePolicy::Now) };
     granted(&alive.claim(&mine, ClaimKind::Ordinary).await.unwrap());
     copy(&path, &backup);
     dead.kill();

@@ -80,7 +80,7 @@ async fn reboot_into_1970_extends_no_marker() {
     let clock = Clock::frozen();
     clock.step_wall(-1_700_000_000_000_000);
     let store = SqliteStore::open_with(&url(&path), clock).unwrap();
-    let marks = store.marks(MarkerKind::Once, &name("a")).await.unwrap();
+    let marks = store.markers(MarkerKind::Once, &name("a")).await.unwrap();
     assert_eq!((marks[0].lasting.as_secs(), marks[0].age.as_secs()), (3600, 0));
 }
 

@@ -26,9 +26,9 @@ pub(crate) fn name(text: &str) -> LockName {
     LockName::parse(text).unwrap()
 }
 
-pub(crate) fn claim(text: &str, turn: QueuePolicy) -> Claim {
+pub(crate) fn claim(text: &str, queue_policy: QueuePolicy) -> Claim {
     let owner = Owner { host: "h".into(), pid: std::process::id(), ..Owner::default() };
-    Claim { owner: owner.into(), turn, ..direct::claim(text) }
+    Claim { owner: owner.into(), queue_policy, ..direct::claim(text) }
 }
 
 pub(crate) fn granted(status: &ClaimStatus) -> Grant {

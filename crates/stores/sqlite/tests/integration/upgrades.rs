@@ -13,11 +13,11 @@ use crate::support::{ChildProcess, LONG, acquire, claim, granted, name, open};
 const SETTLE: Duration = Duration::from_millis(300);
 
 fn upgradeable() -> Claim {
-    Claim { share: LockMode::UPGRADEABLE, ..claim("a", QueuePolicy::Any) }
+    Claim { lock_mode: LockMode::UPGRADEABLE, ..claim("a", QueuePolicy::Any) }
 }
 
 fn writer(reader: &Claim) -> Claim {
-    Claim { share: LockMode::EXCLUSIVE, reshape: reader.reshape + 1, ..reader.clone() }
+    Claim { lock_mode: LockMode::EXCLUSIVE, mode_sequence: reader.mode_sequence + 1, ..reader.clone() }
 }
 
 #[tokio::test]
@@ -68,12 +68,12 @@ async fn reader_proceeds_when_a_pending_upgrade_ends() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("locks.db");
     let store = open(&path);
-    let reader = Claim { share: LockMode::SHARED, ..claim("a", QueuePolicy::Any) };
+    let reader = Claim { lock_mode: LockMode::SHARED, ..claim("a", QueuePolicy::Any) };
     granted(&store.claim(&reader, ClaimKind::Ordinary).await.unwrap());
     for ends_by in ["giving up", "death"] {
         let mut other = ChildProcess::start("upgrade", &[path.to_str().unwrap()]);
         other.recv();
-        let mine = Claim { share: LockMode::SHARED, ..claim("a", QueuePolicy::Fifo) };
+        let mine = Claim { lock_mode: LockMode::SHARED, ..claim("a", QueuePolicy::Fifo) };
         let status = store.claim(&mine, ClaimKind::Ordinary).await.unwrap();
         assert!(
             matches!(status.state, State::Waiting { .. }),

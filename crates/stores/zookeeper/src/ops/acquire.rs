@@ -140,7 +140,7 @@ fn mark_spent(cx: &Context, claim: &Claim) {
 /// Submits a claim that has no known node.
 async fn submit_new(cx: &Arc<Context>, claim: &Claim, attempt: usize, started: BootTime) -> Result<Step> {
     let session = initial_session(cx, claim).await?;
-    let is_try = claim.turn == QueuePolicy::Now;
+    let is_try = claim.queue_policy == QueuePolicy::Now;
     // A non-waiting claim checks first, so that it never appears in the queue if it cannot succeed.
     let guesses = attempt == 0 && !is_try && cx.checked.is_likely_new(&claim.name, started);
     let outline = if guesses { Outline::New } else { check_size(cx, &session, &claim.name).await? };
@@ -156,7 +156,7 @@ async fn submit_new(cx: &Arc<Context>, claim: &Claim, attempt: usize, started: B
             if view.position_of(claim.id).is_none()
                 && let Some(next) = blocked_by(cx, &session, claim, &view, view.entries.len()).await?
             {
-                let local = LocalClaim::new(session, cx.paths.queue(&claim.name), claim.share, started);
+                let local = LocalClaim::new(session, cx.paths.queue(&claim.name), claim.lock_mode, started);
                 cx.claims.insert(claim.id, local);
                 return Ok(next);
             }
@@ -168,7 +168,7 @@ async fn submit_new(cx: &Arc<Context>, claim: &Claim, attempt: usize, started: B
     let queue = cx.paths.queue(&claim.name);
     let value = Some(session.claim_value(claim));
     let local =
-        LocalClaim { sent: true, value, ..LocalClaim::new(session.clone(), queue, claim.share, started) };
+        LocalClaim { sent: true, value, ..LocalClaim::new(session.clone(), queue, claim.lock_mode, started) };
     let _position_guard = local.position_guard.clone();
     cx.claims.insert(claim.id, local);
     enqueue(cx, claim, &session, placement, started).await
@@ -183,7 +183,7 @@ async fn create_in_queue(
     number: Option<u32>,
 ) -> Result<Option<Created>> {
     let queue = cx.paths.queue(&claim.name);
-    let path = format!("{queue}/{}", node_prefix(claim.id, claim.share));
+    let path = format!("{queue}/{}", node_prefix(claim.id, claim.lock_mode));
     let create_mode = CreateMode::EphemeralSequential.with_acls(session.acls());
     let client = session.client();
     let data = session.first_value(claim).to_bytes();
@@ -238,7 +238,7 @@ async fn enqueue(
     }
     let node = Node { path, token: token_from_zxid(stat.czxid)? };
     if let Some(next) = blocked_by(cx, session, claim, &view, ahead).await? {
-        if claim.turn == QueuePolicy::Now || matches!(next, Step::Rejected(_)) {
+        if claim.queue_policy == QueuePolicy::Now || matches!(next, Step::Rejected(_)) {
             session.delete(&node.path).await?;
             cx.claims.insert(claim.id, without_node(cx, claim)?);
             return Ok(next);
@@ -308,7 +308,7 @@ async fn resubmit(
         }
         return adopt(cx, claim, session, local.from.as_ref(), &view).await;
     };
-    if local.mode != claim.share {
+    if local.mode != claim.lock_mode {
         return Ok(Step::Rejected(Rejection::OtherShare { stands: local.mode }));
     }
     if local.granted.is_some() {
@@ -322,7 +322,7 @@ async fn resubmit(
         return start_over(cx, claim);
     };
     if let Some(next) = blocked_by(cx, session, claim, &view, ahead).await? {
-        if claim.turn == QueuePolicy::Now {
+        if claim.queue_policy == QueuePolicy::Now {
             session.delete(&node.path).await?;
             cx.claims.insert(claim.id, without_node(cx, claim)?);
             return Ok(next);
@@ -383,7 +383,7 @@ async fn adopt(
             None => {
                 other.get_or_insert((position, node));
             }
-            Some(owner) if adopted.is_none() && other.is_none() && entry.mode == claim.share => {
+            Some(owner) if adopted.is_none() && other.is_none() && entry.mode == claim.lock_mode => {
                 adopted = Some((owner, node));
             }
             // Delete the duplicate.
@@ -414,7 +414,7 @@ async fn status_in_other_session(
     node: Node,
 ) -> Result<Step> {
     let queued_mode = view.entries[position].mode;
-    if queued_mode != claim.share {
+    if queued_mode != claim.lock_mode {
         return Ok(Step::Rejected(Rejection::OtherShare { stands: queued_mode }));
     }
     if let Some(next) = blocked_by(cx, session, claim, view, position).await? {
@@ -434,7 +434,7 @@ async fn blocked_by(
     ahead: usize,
 ) -> Result<Option<Step>> {
     let modes = view.modes(ahead);
-    if let Some(rejection) = mode_conflict(&modes, claim.share) {
+    if let Some(rejection) = mode_conflict(&modes, claim.lock_mode) {
         return Ok(Some(Step::Rejected(rejection)));
     }
     if ahead >= MAX_QUEUE_LENGTH {
@@ -445,7 +445,7 @@ async fn blocked_by(
         .help("reduce the number of waiters: a longer queue would exceed the server's response size limit"));
     }
     let waiting = State::Waiting { ahead: u32::try_from(ahead).ok(), retry_after: None };
-    let (state, blocker) = match (active_cooldown(cx, session, view).await?, admit(&modes, claim.share)) {
+    let (state, blocker) = match (active_cooldown(cx, session, view).await?, admit(&modes, claim.lock_mode)) {
         (Some((cooldown, _)), _) => (State::Closed(cooldown), None),
         (None, Verdict::Admit) => return Ok(None),
         (None, Verdict::Behind(at)) => (waiting, Some(view.entries[at].node.clone())),
@@ -528,7 +528,7 @@ async fn delete_orphans(cx: &Context, name: &LockName, id: ClaimId) -> Result<()
 async fn initial_session(cx: &Context, claim: &Claim) -> Result<Arc<Session>> {
     let lease_session = cx.sessions.for_claim(claim.id, claim.ttl).await?;
     let expects_wait =
-        claim.turn != QueuePolicy::Now && cx.wait_streak.load(Ordering::Relaxed) >= MIN_WAIT_STREAK;
+        claim.queue_policy != QueuePolicy::Now && cx.wait_streak.load(Ordering::Relaxed) >= MIN_WAIT_STREAK;
     let slow = cx.slow_link.load(Ordering::Relaxed);
     let waiter_session = (expects_wait && !slow).then(|| cx.sessions.waiter_session_if_connected()).flatten();
     Ok(waiter_session.filter(|session| session.lifetime < lease_session.lifetime).unwrap_or(lease_session))

@@ -16,7 +16,7 @@ use crate::state::cooldown::CooldownEntry;
 /// Writes or refreshes a lease's deferred cooldown. Must be called before the grant or renewal is
 /// reported.
 pub(crate) async fn write_deferred_cooldown(cx: &Context, session: &Session, claim: &Claim) -> Result<()> {
-    let LockDelay { delay, at_least } = claim.aftermath;
+    let LockDelay { delay, at_least } = claim.lock_delay;
     // A minimum that ends before the lease needs no node. An unrenewed lease ends at its TTL even if its
     // session lives on.
     let has_deferred = !delay.is_zero() || at_least > claim.ttl.min(session.lifetime);

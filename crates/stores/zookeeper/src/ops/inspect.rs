@@ -144,9 +144,9 @@ fn to_entry(
     Ok(Entry {
         id: entry.id().filter(|_| ours).unwrap_or(foreign_id(session, entry.number)),
         owner,
-        share: entry.mode,
-        wanted: None,
-        reshape: 0,
+        lock_mode: entry.mode,
+        upgrade_to: None,
+        mode_sequence: 0,
         note,
         token,
         tenure: if holds && !is_overdue { tenure } else { 0 },

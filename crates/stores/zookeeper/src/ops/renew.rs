@@ -67,7 +67,7 @@ async fn extend_lease(cx: &Arc<Context>, renew: &Renew) -> Result<Option<Duratio
             ttl => Ok(ttl),
         };
     }
-    if !claim.aftermath.delay.is_zero() {
+    if !claim.lock_delay.delay.is_zero() {
         write_deferred_cooldown(cx, &session, claim).await?;
     }
     let unchanged = granted.tenure == tenure.count && granted.note.as_ref() == Some(&tenure.note);
@@ -157,7 +157,7 @@ async fn take_over(
         let local = LocalClaim {
             node: Some(Node { path: next.clone(), token }),
             sent: true,
-            has_deferred: claim.aftermath != LockDelay::NONE,
+            has_deferred: claim.lock_delay != LockDelay::NONE,
             ..LocalClaim::new(session.clone(), queue.clone(), entry.mode, started)
         };
         start_expiry_task(cx);

@@ -36,7 +36,7 @@ pub(crate) fn short_grant_end(
     let qualifies = session.waiters_only
         && !cx.sessions.dedicated
         && !cx.slow_link.load(Ordering::Relaxed)
-        && claim.aftermath == LockDelay::NONE
+        && claim.lock_delay == LockDelay::NONE
         && !claim.anchored;
     let proven = session.proven_until();
     (qualifies && proven.since(cx.clock.now()) >= MIN_SHORT_GRANT)

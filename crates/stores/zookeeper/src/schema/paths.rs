@@ -68,7 +68,7 @@ impl Paths {
 
     /// Returns the directory of all markers of one kind, which has a subdirectory per lock.
     pub(crate) fn all_markers(&self, kind: MarkerKind) -> String {
-        self.internal(&format!("mark/{}", kind.word()))
+        self.internal(&format!("mark/{}", kind.as_str()))
     }
 
     /// Returns the directory of a lock's markers of one kind.

@@ -19,7 +19,7 @@ fn open(url: &str) -> ZooKeeperStore {
 async fn doctor_reports_its_checks_and_leaves_no_node() {
     let Some(server) = start() else { return };
     let store = open(&format!("{}?timeout=20s", url(&server)));
-    let greeting = store.greet().await.unwrap();
+    let greeting = store.describe().await.unwrap();
     assert!(greeting.starts_with("ZooKeeper 3."), "{greeting}");
     assert_eq!(store.ping().await.unwrap(), None);
     let checks = store.checkup().await;
@@ -30,7 +30,7 @@ async fn doctor_reports_its_checks_and_leaves_no_node() {
     let sessions = checks.iter().find(|check| check.name == "sessions").unwrap();
     assert!(sessions.says.contains("1.0s to 40.0s"), "{sessions:?}");
     let name = LockName::parse("bare").unwrap();
-    assert!(store.bare(&name).await.unwrap().is_some());
+    assert!(store.baseline(&name).await.unwrap().is_some());
     assert!(store.list("", None).await.unwrap().is_empty());
 }
 
@@ -40,7 +40,7 @@ async fn greeting_does_not_wait_for_a_hung_member() {
     let hung = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let both = url_at(&server, format!("{},{}", hung.local_addr().unwrap(), server.address()));
     let store = open(&format!("{both}?timeout=60s"));
-    let greeting = soon("the store is greeted", store.greet()).await.unwrap();
+    let greeting = soon("the store is greeted", store.describe()).await.unwrap();
     assert!(greeting.starts_with("ZooKeeper 3.") && greeting.contains("2 servers"), "{greeting}");
 }
 
@@ -70,13 +70,13 @@ async fn nodes_created_with_a_login_are_denied_without_it() {
     std::fs::write(&file, "locks:hunter2\n").unwrap();
     let ours = open(&format!("{}?auth_file={}", url(&server), file.display()));
     let name = LockName::parse("a").unwrap();
-    assert!(ours.bare(&name).await.unwrap().is_some());
-    let error = open(&url(&server)).bare(&name).await.unwrap_err();
+    assert!(ours.baseline(&name).await.unwrap().is_some());
+    let error = open(&url(&server)).baseline(&name).await.unwrap_err();
     assert!(error.to_string().contains("permission denied"), "{error}");
     assert!(error.help().unwrap().contains("auth_file="), "{error}");
     let cleartext = ours.checkup().await.into_iter().find(|check| check.name == "cleartext").unwrap();
     assert_eq!(cleartext.health, Health::Warning);
-    assert!(!format!("{ours} {ours:?} {cleartext:?} {:?}", ours.greet().await).contains("hunter2"));
+    assert!(!format!("{ours} {ours:?} {cleartext:?} {:?}", ours.describe().await).contains("hunter2"));
 }
 
 #[tokio::test]

@@ -351,7 +351,8 @@ async fn failed_try_creates_no_node() {
     // A persistent directory survives being empty, so its `cversion` keeps counting.
     client.mkdir("/leasehold/job", &CreateMode::Persistent.with_acls(Acls::anyone_all())).await.unwrap();
     for round in 0..5 {
-        let tries: Vec<_> = (0..8).map(|_| Claim { turn: QueuePolicy::Now, ..claim("job") }).collect();
+        let tries: Vec<_> =
+            (0..8).map(|_| Claim { queue_policy: QueuePolicy::Now, ..claim("job") }).collect();
         let statuses =
             try_join_all(tries.iter().map(|one| store.claim(one, ClaimKind::Ordinary))).await.unwrap();
         assert_eq!(statuses.iter().filter(|status| matches!(status.state, State::Granted(_))).count(), 1);

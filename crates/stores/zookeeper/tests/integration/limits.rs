@@ -96,7 +96,7 @@ async fn oversized_nodes_are_not_read() {
     }
     assert_eq!(store.inspect(&name("held")).await.unwrap().holders.len(), 1);
     assert_error(&store.mark(&marker("job")).await.unwrap_err(), Protocol, "256 KiB");
-    assert_error(&store.marks(MarkerKind::Once, &name("job")).await.unwrap_err(), Protocol, "256 KiB");
+    assert_error(&store.markers(MarkerKind::Once, &name("job")).await.unwrap_err(), Protocol, "256 KiB");
     assert!(store.unmark(MarkerKind::Once, &name("job"), "day").await.unwrap());
     assert!(counter(&server, "zk_max_client_response_size") < 100_000);
 }

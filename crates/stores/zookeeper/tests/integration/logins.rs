@@ -48,7 +48,7 @@ async fn sasl_login_is_checked_and_its_password_file_is_read_for_each_session() 
     // Longer than the store remembers a failed connection.
     tokio::time::sleep(std::time::Duration::from_millis(60)).await;
     use_lock(&store, "a").await;
-    let greeting = store.greet().await.unwrap();
+    let greeting = store.describe().await.unwrap();
     assert!(greeting.contains(r#"SASL user "ann""#), "{greeting}");
     assert!(!format!("{store} {store:?} {:?}", store.checkup().await).contains("hunter2"));
 }

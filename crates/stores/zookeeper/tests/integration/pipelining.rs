@@ -65,7 +65,7 @@ async fn new_name_takes_one_round_trip_and_one_write_each_way() {
         within(&proxy, 1, end(&store, &held)).await;
     }
     assert_eq!(writes(&server) - before, 20);
-    within(&proxy, 2, granted(&store, &Claim { turn: QueuePolicy::Now, ..claim("tried") })).await;
+    within(&proxy, 2, granted(&store, &Claim { queue_policy: QueuePolicy::Now, ..claim("tried") })).await;
 
     // A client that expects new names is still kept out, before and after it has begun to combine its reads.
     let client = zookeeper::client(&server).await.unwrap();
@@ -108,11 +108,11 @@ async fn run_takes_one_round_trip_for_each_call_in_one_session() {
     record(&other, "job").await.unwrap();
     // The surveys of the entry and the history take three round trips, beside these and the claim's.
     for _ in 0..3 {
-        assert_eq!(store.marks(MarkerKind::Once, &job).await.unwrap(), []);
+        assert_eq!(store.markers(MarkerKind::Once, &job).await.unwrap(), []);
     }
-    granted(&store, &Claim { turn: QueuePolicy::Now, ..claim("job") }).await;
+    granted(&store, &Claim { queue_policy: QueuePolicy::Now, ..claim("job") }).await;
     assert_eq!(proxy.counts().connections, 1);
-    assert_eq!(within(&proxy, 1, store.marks(MarkerKind::Job, &job)).await.unwrap().len(), 1);
+    assert_eq!(within(&proxy, 1, store.markers(MarkerKind::Job, &job)).await.unwrap().len(), 1);
     assert_eq!(within(&proxy, 1, store.records(Some(&job), RecordId(0), 10)).await.unwrap().len(), 1);
     for new in [marker("job"), entry("started")] {
         assert_eq!(within(&proxy, 1, store.mark(&new)).await.unwrap(), MarkerOutcome::Made);
@@ -123,7 +123,7 @@ async fn run_takes_one_round_trip_for_each_call_in_one_session() {
     // What the client expects to find does not change the result.
     other.unmark(MarkerKind::Job, &job, "started").await.unwrap();
     other.mark(&entry("new")).await.unwrap();
-    let found = store.marks(MarkerKind::Job, &job).await.unwrap();
+    let found = store.markers(MarkerKind::Job, &job).await.unwrap();
     assert!(found.iter().map(|marker| &marker.key).eq(["new"]), "{found:?}");
     other.unmark(MarkerKind::Job, &job, "new").await.unwrap();
     assert!(!store.unmark(MarkerKind::Job, &job, "new").await.unwrap());
@@ -133,7 +133,7 @@ async fn run_takes_one_round_trip_for_each_call_in_one_session() {
     let client = zookeeper::client(&server).await.unwrap();
     soon("the marker is removed", async {
         while client.check_stat("/leasehold/%lh/mark/job/job/kbrief").await.unwrap().is_some() {
-            store.marks(MarkerKind::Job, &job).await.unwrap();
+            store.markers(MarkerKind::Job, &job).await.unwrap();
         }
     })
     .await;
@@ -143,10 +143,10 @@ async fn run_takes_one_round_trip_for_each_call_in_one_session() {
 async fn read_of_once_markers_passes_through_a_quorum_even_if_there_are_none() {
     let Some(server) = start() else { return };
     let (_proxy, store) = behind_proxy(&server);
-    assert_eq!(store.marks(MarkerKind::Pause, &name("job")).await.unwrap(), []);
+    assert_eq!(store.markers(MarkerKind::Pause, &name("job")).await.unwrap(), []);
     let before = writes(&server);
     for _ in 0..2 {
-        assert_eq!(store.marks(MarkerKind::Once, &name("job")).await.unwrap(), []);
+        assert_eq!(store.markers(MarkerKind::Once, &name("job")).await.unwrap(), []);
     }
     assert_eq!(writes(&server) - before, 2);
 }

@@ -39,7 +39,7 @@ async fn only_a_trusted_server_and_client_connect() {
     }
     use_lock(&open(&by_address, &format!("{all}&server_name={HOST}")), "a").await;
     let store = open(&by_name, &all);
-    assert!(store.greet().await.unwrap().contains("TLS on"));
+    assert!(store.describe().await.unwrap().contains("TLS on"));
     for check in store.checkup().await.iter().filter(|check| check.name != "sessions") {
         assert_eq!(check.health, Health::Ok, "{check:?}");
     }

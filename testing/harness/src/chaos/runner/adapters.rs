@@ -147,7 +147,7 @@ impl Environment for AdapterEnv {
             injected.windows.push(FaultWindow { from, to: clock.now() });
             sleep_measured(clock, ttl.mul_f64(1.0 + self.rng.f64()), &mut injected);
         }
-        injected.endangered = workers.iter().map(|worker| worker.pen.endangered()).sum();
+        injected.endangered = workers.iter().map(|worker| worker.recorder.endangered()).sum();
         Ok(injected)
     }
 

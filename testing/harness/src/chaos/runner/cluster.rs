@@ -120,7 +120,7 @@ impl Environment for ClusterEnv {
             sleep_measured(clock, TTL.mul_f64(quiet_time), &mut injected);
         }
         self.cluster.wait_until_stable()?;
-        injected.endangered = workers.iter().map(|worker| worker.pen.endangered()).sum();
+        injected.endangered = workers.iter().map(|worker| worker.recorder.endangered()).sum();
         Ok(injected)
     }
 

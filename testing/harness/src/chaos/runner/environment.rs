@@ -229,7 +229,7 @@ impl Environment for RedisEnv {
             let quiet_time = TTL.mul_f64(0.3 + 0.9 * self.rng.f64());
             sleep_measured(clock, restart_delay + quiet_time, &mut injected);
         }
-        injected.endangered = workers.iter().map(|worker| worker.pen.endangered()).sum();
+        injected.endangered = workers.iter().map(|worker| worker.recorder.endangered()).sum();
         Ok(injected)
     }
 

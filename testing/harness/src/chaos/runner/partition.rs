@@ -147,7 +147,7 @@ impl Environment for PartitionEnv {
         let end = clock.now().after(duration);
         // A partition may affect no client, and settling can outlast a short run, so continue until one is
         // noticed.
-        let noticed = || workers.iter().any(|worker| worker.pen.endangered() > 0);
+        let noticed = || workers.iter().any(|worker| worker.recorder.endangered() > 0);
         while clock.now() < end || (!noticed() && injected.windows.len() < MAX_UNNOTICED) {
             let from = clock.now();
             self.cut()?;
@@ -161,7 +161,7 @@ impl Environment for PartitionEnv {
             let quiet_time = self.ttl.mul_f64(0.3 + 0.9 * self.rng.f64());
             sleep_measured(clock, quiet_time, &mut injected);
         }
-        injected.endangered = workers.iter().map(|worker| worker.pen.endangered()).sum();
+        injected.endangered = workers.iter().map(|worker| worker.recorder.endangered()).sum();
         Ok(injected)
     }
 

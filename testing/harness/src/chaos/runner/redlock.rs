@@ -142,7 +142,7 @@ impl Environment for RedlockEnv {
             let quiet_time = TTL.mul_f64(0.3 + 0.9 * self.rng.f64());
             sleep_measured(clock, quiet_time, &mut injected);
         }
-        injected.endangered = workers.iter().map(|worker| worker.pen.endangered()).sum();
+        injected.endangered = workers.iter().map(|worker| worker.recorder.endangered()).sum();
         Ok(injected)
     }
 

@@ -137,7 +137,7 @@ impl Environment for SentinelEnv {
             self.deployment.wait_until_stable()?;
             self.record_unplanned_failover(clock, &mut injected)?;
         }
-        injected.endangered = workers.iter().map(|worker| worker.pen.endangered()).sum();
+        injected.endangered = workers.iter().map(|worker| worker.recorder.endangered()).sum();
         Ok(injected)
     }
 

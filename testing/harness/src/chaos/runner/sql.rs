@@ -159,7 +159,7 @@ impl Environment for SqlEnv {
             let quiet_time = ttl.mul_f64(0.3 + 0.6 * self.rng.f64());
             sleep_measured(clock, quiet_time, &mut injected);
         }
-        injected.endangered = workers.iter().map(|worker| worker.pen.endangered()).sum();
+        injected.endangered = workers.iter().map(|worker| worker.recorder.endangered()).sum();
         Ok(injected)
     }
 

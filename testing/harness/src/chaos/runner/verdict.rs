@@ -157,9 +157,9 @@ impl RoundResult {
         }
         if self.fault.exclusion && !matches!(self.fault.injection, Injection::StepBack) {
             ensure!(
-                self.writes.lost_open == 0,
+                self.writes.lost_unfenced == 0,
                 "{} unfenced writes were lost: {self}",
-                self.writes.lost_open
+                self.writes.lost_unfenced
             );
         }
         Ok(())
@@ -334,8 +334,12 @@ mod tests {
 
         fn request(&mut self, at: u64, process: u32, claim: u64) {
             let name = LockName::parse("x").unwrap();
-            let asked =
-                EventKind::Asked { name, attempt: 1, turn: QueuePolicy::Any, share: LockMode::EXCLUSIVE };
+            let asked = EventKind::Asked {
+                name,
+                attempt: 1,
+                queue_policy: QueuePolicy::Any,
+                lock_mode: LockMode::EXCLUSIVE,
+            };
             self.push(at, process, claim, asked);
         }
 
@@ -482,7 +486,7 @@ mod tests {
     fn lost_writes_fail_if_fenced_or_exclusion_is_guaranteed() {
         let lost = WriteTotals { lost: 1, ..WriteTotals::default() };
         assert!(verify_with("flushed", &valid_history(), lost, Some(TTL)).is_err());
-        let open = WriteTotals { lost_open: 1, ..WriteTotals::default() };
+        let open = WriteTotals { lost_unfenced: 1, ..WriteTotals::default() };
         verify_with("flushed", &valid_history(), open, Some(TTL)).unwrap();
         assert!(verify_with("cut", &valid_history(), open, Some(TTL)).is_err());
     }

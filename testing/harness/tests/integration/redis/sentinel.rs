@@ -404,7 +404,7 @@ async fn doctor_checks_sentinels_and_the_old_master() {
     let Some(mut deployment) = deployment() else { return };
     let store = RedisStore::open(&deployment.url("").parse().unwrap()).unwrap();
     let doctor = store.doctor().unwrap();
-    let greeting = doctor.greet().await.unwrap();
+    let greeting = doctor.describe().await.unwrap();
     assert!(greeting.contains(&format!("primary at {}", deployment.servers[0].address())), "{greeting}");
     let check = async |name: &str| {
         let checks = doctor.checkup().await;

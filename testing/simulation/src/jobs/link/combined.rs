@@ -41,12 +41,13 @@ impl Combined for Link {
     async fn claim_unless_marked(&self, claim: &Claim, marker: &Marker) -> Result<UnlessMarked> {
         let store = &self.world.store;
         let request = async {
-            if let Some(found) = store.marks_with_key(marker.kind, &marker.name, &marker.key).await?.pop() {
+            if let Some(found) = store.markers_with_key(marker.kind, &marker.name, &marker.key).await?.pop() {
                 self.count(Event::CombinedClaimFoundMarker);
                 return Ok(UnlessMarked::Marked(Box::new(found)));
             }
-            let status =
-                store.claim(&Claim { turn: QueuePolicy::Now, ..claim.clone() }, ClaimKind::Ordinary).await?;
+            let status = store
+                .claim(&Claim { queue_policy: QueuePolicy::Now, ..claim.clone() }, ClaimKind::Ordinary)
+                .await?;
             if !matches!(status.state, State::Granted(_)) {
                 return Ok(UnlessMarked::Declined);
             }
@@ -79,7 +80,7 @@ impl MarkerTransactions for Link {
         let store = &self.world.store;
         let request = async {
             for Removal { kind, name, key, text, .. } in removals {
-                let found = store.marks_with_key(*kind, name, key).await?;
+                let found = store.markers_with_key(*kind, name, key).await?;
                 if found.iter().any(|marker| text.as_ref().is_none_or(|text| *text == marker.text)) {
                     store.unmark(*kind, name, key).await?;
                 }
@@ -147,8 +148,8 @@ impl Store for WithCombined {
         self.0.list(prefix, after).await
     }
 
-    async fn anchor(&self) -> Result<Option<LivenessHandle>> {
-        self.0.anchor().await
+    async fn liveness_handle(&self) -> Result<Option<LivenessHandle>> {
+        self.0.liveness_handle().await
     }
 
     fn ledger(&self) -> Option<&dyn Ledger> {

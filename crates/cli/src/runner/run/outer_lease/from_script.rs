@@ -217,8 +217,8 @@ fn conflict(plan: &Plan, held: &LockName, entry: &Entry) -> Option<String> {
     if let Some(other) = plan.names().find(|name| *name != held) {
         return Some(format!("this run also needs {other}, and both must be acquired together"));
     }
-    (entry.share != plan.mode)
-        .then(|| format!("its lock mode is {}, but this run requests {}", entry.share, plan.mode))
+    (entry.lock_mode != plan.mode)
+        .then(|| format!("its lock mode is {}, but this run requests {}", entry.lock_mode, plan.mode))
 }
 
 async fn supervise(

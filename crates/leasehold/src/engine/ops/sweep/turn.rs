@@ -22,7 +22,7 @@ pub(super) async fn take(
     by: String,
     waited: Duration,
 ) -> Result<Option<Marker>> {
-    let markers = ledger.marks(MarkerKind::Job, &name).await?;
+    let markers = ledger.markers(MarkerKind::Job, &name).await?;
     let numbered = markers.iter().filter_map(|marker| Some((marker.key.parse::<u64>().ok()?, marker)));
     let mut number = 0;
     if let Some((last_number, last)) = numbered.max_by_key(|(number, _)| *number) {

@@ -129,9 +129,9 @@ impl Case {
         let entry = Entry {
             id: ClaimId::from_bytes([0; 16]),
             owner: Owner::default(),
-            share: LockMode::EXCLUSIVE,
-            wanted: None,
-            reshape: 0,
+            lock_mode: LockMode::EXCLUSIVE,
+            upgrade_to: None,
+            mode_sequence: 0,
             note: Note::NONE,
             token: Token::new(token),
             tenure: 1,

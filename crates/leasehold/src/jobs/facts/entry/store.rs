@@ -85,7 +85,7 @@ pub(crate) struct Read(pub(crate) LockName);
 
 impl AsyncLedger<Entry> for Read {
     fn run(self, ledger: &dyn Ledger) -> BoxFuture<'_, Result<Entry>> {
-        Box::pin(async move { Ok(Entry::of(&ledger.marks(MarkerKind::Job, &self.0).await?)) })
+        Box::pin(async move { Ok(Entry::of(&ledger.markers(MarkerKind::Job, &self.0).await?)) })
     }
 }
 

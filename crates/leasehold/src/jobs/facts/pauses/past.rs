@@ -136,9 +136,9 @@ impl AsyncLedger<()> for Remember {
         Box::pin(async move {
             let Self { pauses, name, key, by, left, now } = self;
             let find = |markers: Vec<Marker>| markers.into_iter().find(|marker| marker.key == key);
-            let Some(pause) = find(ledger.marks(MarkerKind::Pause, &pauses).await?) else { return Ok(()) };
+            let Some(pause) = find(ledger.markers(MarkerKind::Pause, &pauses).await?) else { return Ok(()) };
             let kind = MarkerKind::Job;
-            let old = find(ledger.marks(kind, &name).await?);
+            let old = find(ledger.markers(kind, &name).await?);
             if old.is_some() {
                 ledger.unmark(kind, &name, &key).await?;
             }

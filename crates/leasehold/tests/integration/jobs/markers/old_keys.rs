@@ -61,7 +61,7 @@ impl Fleet {
     }
 
     async fn marks(&self) -> Vec<Marker> {
-        self.store.marks(MarkerKind::Once, &LockName::parse("job").unwrap()).await.unwrap()
+        self.store.markers(MarkerKind::Once, &LockName::parse("job").unwrap()).await.unwrap()
     }
 }
 

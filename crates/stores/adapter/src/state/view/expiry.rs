@@ -128,7 +128,7 @@ impl View {
 
     fn replace_holder(&mut self, foreign: &Foreign) {
         let now = self.at.boot;
-        self.queue.members.iter_mut().for_each(|entry| entry.aftermath = LockDelay::NONE);
+        self.queue.members.iter_mut().for_each(|entry| entry.lock_delay = LockDelay::NONE);
         self.queue.sweep(now, |_| true);
         let Some(token) = Token::new(1).filter(|_| !foreign.identity.is_empty()) else { return };
         let id = ClaimId::from_bytes(u128::from(hash(&foreign.identity)).to_be_bytes());
@@ -136,20 +136,20 @@ impl View {
         self.queue.members.push(QueueEntry {
             id,
             owner: foreign_owner(foreign.identity.clone()),
-            share: LockMode::EXCLUSIVE,
-            wanted: None,
-            reshape: 0,
-            turn: QueuePolicy::Now,
+            lock_mode: LockMode::EXCLUSIVE,
+            upgrade_to: None,
+            mode_sequence: 0,
+            queue_policy: QueuePolicy::Now,
             ttl: foreign.ttl,
-            aftermath: LockDelay::NONE,
+            lock_delay: LockDelay::NONE,
             note: Note::NONE,
-            place: 1,
+            position: 1,
             since: renewed,
             until: renewed.after(foreign.ttl),
             renewed,
-            held: Some(Held { token, first: token, run: 1, since: renewed, renewals: 0, tenure: 0 }),
+            held: Some(Held { token, first: token, tokens: 1, since: renewed, renewals: 0, tenure: 0 }),
             anchored: false,
-            life: None,
+            liveness_id: None,
         });
         // The other program does not count its changes, but watchers must notice them.
         self.queue.version = self.queue.version.wrapping_add(version_offset(id));

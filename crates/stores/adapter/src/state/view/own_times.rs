@@ -20,7 +20,7 @@ pub(super) struct OwnTimes {
 impl OwnTimes {
     /// Makes the queue's cooldown last until it has ended by the clients' clocks too.
     pub(super) fn load(now: Reading, stored: &Lock, queue: &mut Queue) -> Self {
-        let cooldown = queue.shut.as_mut().map(|cooldown| {
+        let cooldown = queue.cooldown.as_mut().map(|cooldown| {
             let end = stored.own_cooldown_end.map(|own| Reading { store: cooldown.until, own: time(own) });
             let lag = end.map_or(Duration::ZERO, |end| now.lag(end, MAX_LAG));
             cooldown.until = cooldown.until.after(lag);
@@ -32,7 +32,7 @@ impl OwnTimes {
     /// Returns the document of a queue, and dates a new renewal or cooldown. What `load` has added is taken off again,
     /// or clients with different clocks would prolong a cooldown without end.
     pub(super) fn save(&self, queue: &mut Queue, counter: Counter, stored: &Lock) -> Lock {
-        let own_cooldown_end = queue.shut.as_mut().and_then(|cooldown| match self.cooldown {
+        let own_cooldown_end = queue.cooldown.as_mut().and_then(|cooldown| match self.cooldown {
             Some((until, lag)) if until == cooldown.until => {
                 cooldown.until = until.before(lag);
                 stored.own_cooldown_end

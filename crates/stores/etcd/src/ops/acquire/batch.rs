@@ -78,9 +78,9 @@ async fn try_batch(cx: &Context, claims: &[Claim]) -> StoreResult<Option<BatchRe
                 cx.waiters.register(
                     &request.keys.queue,
                     claim.id,
-                    Waiter::new(&view, None, ahead, claim.share),
+                    Waiter::new(&view, None, ahead, claim.lock_mode),
                 );
-                return Ok(Some(BatchResult::None { index, standing: claim_status(claim.id, state) }));
+                return Ok(Some(BatchResult::None { index, status: claim_status(claim.id, state) }));
             }
             Err(rejection) => return Err(rejection.into_error(&cx.settings.label, request.claim)),
         }
@@ -96,7 +96,7 @@ async fn plan_claim(
 ) -> Result<Result<Result<Plan, State>, Rejection>> {
     let ClaimRequest { claim, own, .. } = request;
     let (ahead, plan) = match view.find_claim(own, claim.id)? {
-        Some((_, entry, value)) if value.is_granted() && value.mode == claim.share => {
+        Some((_, entry, value)) if value.is_granted() && value.mode == claim.lock_mode => {
             let known = cx.claims.granted(claim.id).map(|granted| granted.until.since(request.started));
             let left = match known.filter(|left| !left.is_zero()) {
                 None => confirmed_ttl(&cx.conn, own, entry.lease, entry.created).await?,
@@ -106,7 +106,7 @@ async fn plan_claim(
             return Ok(Ok(Ok(Plan::Held { created: entry.created, left })));
         }
         Some((index, entry, value)) => {
-            if value.mode != claim.share {
+            if value.mode != claim.lock_mode {
                 return Ok(Err(Rejection::OtherShare { stands: value.mode }));
             }
             (index, Plan::Queued { created: entry.created })
@@ -115,13 +115,13 @@ async fn plan_claim(
         None => (view.entries.len(), Plan::Free),
     };
     let modes = view.modes(ahead);
-    if let Some(rejection) = mode_conflict(&modes, claim.share) {
+    if let Some(rejection) = mode_conflict(&modes, claim.lock_mode) {
         return Ok(Err(rejection));
     }
     if let Some(cooldown) = active_cooldown(&cx.conn, view).await? {
         return Ok(Ok(Err(State::Closed(cooldown))));
     }
-    if admit(&modes, claim.share) != Verdict::Admit {
+    if admit(&modes, claim.lock_mode) != Verdict::Admit {
         let ahead = u32::try_from(ahead).ok();
         return Ok(Ok(Err(State::Waiting { ahead, retry_after: None })));
     }

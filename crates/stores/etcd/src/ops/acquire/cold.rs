@@ -26,7 +26,8 @@ pub(super) async fn read_and_acquire(cx: &Context, request: &ClaimRequest<'_>) -
         return Ok(Step::Retry(Some(view)));
     };
     let modes = view.modes(view.entries.len());
-    let fits = mode_conflict(&modes, claim.share).is_none() && admit(&modes, claim.share) == Verdict::Admit;
+    let fits =
+        mode_conflict(&modes, claim.lock_mode).is_none() && admit(&modes, claim.lock_mode) == Verdict::Admit;
     if fits && view.no_cooldown() && !view.has_tombstone {
         // The release needs a lease for its tombstone too.
         let (step, _) =

@@ -29,7 +29,7 @@ pub(crate) async fn submit_fresh(cx: &Context, claims: &[Claim], on_result: OnRe
         // A read is the cheaper way to find a lock busy. etcd evaluates all conditions before any write, so it
         // would grant two claims for one name.
         limit > 0
-            && claim.aftermath == LockDelay::NONE
+            && claim.lock_delay == LockDelay::NONE
             && (!contended || queues_blindly(claim))
             && names.insert(&claim.name)
     });
@@ -39,7 +39,7 @@ pub(crate) async fn submit_fresh(cx: &Context, claims: &[Claim], on_result: OnRe
 
 /// Returns whether a claim waits behind any other, so that it can join a queue without reading it.
 fn queues_blindly(claim: &Claim) -> bool {
-    claim.share == LockMode::EXCLUSIVE && claim.turn != QueuePolicy::Now
+    claim.lock_mode == LockMode::EXCLUSIVE && claim.queue_policy != QueuePolicy::Now
 }
 
 async fn submit_each(cx: &Context, batch: &[Indexed<'_>], on_result: OnResult<'_, ClaimStatus>) {

@@ -22,13 +22,13 @@ fn claim() -> Claim {
         name: LockName::parse("job").unwrap(),
         id: ClaimId::random().unwrap(),
         owner: Arc::default(),
-        share: LockMode::EXCLUSIVE,
-        reshape: 0,
-        turn: QueuePolicy::Any,
+        lock_mode: LockMode::EXCLUSIVE,
+        mode_sequence: 0,
+        queue_policy: QueuePolicy::Any,
         ttl: TTL,
         note: Note::NONE,
         anchored: false,
-        aftermath: LockDelay::NONE,
+        lock_delay: LockDelay::NONE,
         succeeds: None,
         tokens: 1,
         seen: None,
@@ -128,7 +128,7 @@ async fn batch_confirms_only_the_keep_alives_of_its_own_term() {
 async fn lock_delay_is_extended_in_the_same_term() {
     let (server, store, _) = start().await;
     let lock_delay = LockDelay { delay: Duration::from_secs(5), ..LockDelay::NONE };
-    let held = Claim { aftermath: lock_delay, ..claim() };
+    let held = Claim { lock_delay, ..claim() };
     let (token, _) = granted(&store, &held).await;
     server.handled();
     // The cooldown's etcd lease exists now, and is kept alive before the key's lease.

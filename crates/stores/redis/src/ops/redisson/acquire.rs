@@ -28,7 +28,7 @@ impl Context {
         let mode = if is_fresh { Mode::Fresh } else { Mode::One };
         let status = match self.acquire_hashes(std::slice::from_ref(claim), mode).await? {
             BatchResult::All(mut statuses) => statuses.pop(),
-            BatchResult::None { standing, .. } => Some(standing),
+            BatchResult::None { status, .. } => Some(status),
         };
         status.ok_or_else(|| self.error_for(Op::Claim, Some(&claim.name))(Failure::malformed("no grant")))
     }
@@ -40,7 +40,7 @@ impl Context {
         mode: Mode,
     ) -> Result<BatchResult> {
         check_distinct_names(claims)?;
-        if claims.iter().any(|claim| claim.share != LockMode::EXCLUSIVE) {
+        if claims.iter().any(|claim| claim.lock_mode != LockMode::EXCLUSIVE) {
             let layout = self.settings.layout.option().unwrap_or_default();
             return Err(Unsupported::new("shared locks and permits").with_option(layout).into());
         }
@@ -69,7 +69,8 @@ impl Context {
     ) -> Result<Cmd> {
         check_one_slot(all_keys, rule)?;
         let layout = self.settings.layout;
-        let waiter = claims.first().filter(|claim| mode != Mode::All && claim.turn != QueuePolicy::Now);
+        let waiter =
+            claims.first().filter(|claim| mode != Mode::All && claim.queue_policy != QueuePolicy::Now);
         let mut call = REDISSON_CLAIM.call(4 * claims.len() + waiter.iter().len(), 500 * claims.len());
         for (claim, keys) in claims.iter().zip(all_keys) {
             append_claim_keys(claim, keys, layout, rule, &mut call);
@@ -104,7 +105,7 @@ fn parse_reply<'a>(
     let Some((claim, keys)) = claims.get(index).zip(all_keys.get(index)) else {
         return Err(Failure::malformed("a result for a claim that was not sent"));
     };
-    let standing = match verdict.as_str() {
+    let status = match verdict.as_str() {
         "late" => return Ok(Err((claim, Rejection::Late))),
         "exhausted" => return Ok(Err((claim, Rejection::NoTokenLeft))),
         "spent" => status(State::Spent, Cursor::default()),
@@ -119,7 +120,7 @@ fn parse_reply<'a>(
         }
         _ => return Err(Failure::malformed("unknown claim state")),
     };
-    Ok(Ok(BatchResult::None { index, standing }))
+    Ok(Ok(BatchResult::None { index, status }))
 }
 
 fn parse_grant(value: Value) -> error::Result<Grant> {

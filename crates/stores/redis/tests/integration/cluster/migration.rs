@@ -24,7 +24,7 @@ async fn locks_work_on_every_node() {
     assert_eq!(store.list("", None).await.unwrap().len(), held.len());
     for (claim, _) in &held {
         assert_eq!(store.inspect(&claim.name).await.unwrap().holders.len(), 1, "{}", claim.name);
-        let other = Claim { turn: QueuePolicy::Now, ..crate::cluster::claim(claim.name.as_str()) };
+        let other = Claim { queue_policy: QueuePolicy::Now, ..crate::cluster::claim(claim.name.as_str()) };
         assert!(matches!(
             store.claim(&other, ClaimKind::Ordinary).await.unwrap().state,
             State::Waiting { .. }
@@ -88,9 +88,9 @@ async fn leases_in_the_queue_are_renewed_during_a_migration() {
     advance(0);
     let store = store(cluster, "?timeout=10s");
     let delay = LockDelay { delay: Duration::from_secs(5), ..LockDelay::NONE };
-    let reader = Claim { share: LockMode::SHARED, ..claim("shared") };
+    let reader = Claim { lock_mode: LockMode::SHARED, ..claim("shared") };
     // Each has a TTL of 30 s. They differ in whether the lock's own key moves last or first.
-    for (held, is_reversed) in [(reader, false), (Claim { aftermath: delay, ..claim("delayed") }, true)] {
+    for (held, is_reversed) in [(reader, false), (Claim { lock_delay: delay, ..claim("delayed") }, true)] {
         let text = held.name.as_str();
         let token = granted(&store, &held).await;
         let (slot, _, to) = locate(cluster, text);
@@ -107,11 +107,11 @@ async fn leases_in_the_queue_are_renewed_during_a_migration() {
         }
         advance(20);
         assert_renewed(&store, &held, token).await;
-        let stranger = Claim { share: LockMode::SHARED, ..claim(text) };
+        let stranger = Claim { lock_mode: LockMode::SHARED, ..claim(text) };
         assert!(!matches!(renew(&store, &stranger, token).await, Ok(Renewal::Kept { .. })));
         migration.finish().unwrap();
 
-        let writer = || Claim { turn: QueuePolicy::Now, ..claim(text) };
+        let writer = || Claim { queue_policy: QueuePolicy::Now, ..claim(text) };
         advance(29);
         assert!(
             matches!(store.claim(&writer(), ClaimKind::Ordinary).await.unwrap().state, State::Waiting { .. }),
@@ -119,7 +119,7 @@ async fn leases_in_the_queue_are_renewed_during_a_migration() {
         );
         assert_eq!(store.inspect(&held.name).await.unwrap().holders[0].id, held.id);
         assert_eq!(command(cluster, to, &["EXISTS", &format!("lock:{text}")]), ":1\r\n");
-        advance(1 + held.aftermath.delay.as_secs());
+        advance(1 + held.lock_delay.delay.as_secs());
         granted(&store, &writer()).await;
     }
 }

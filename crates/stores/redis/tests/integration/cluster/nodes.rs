@@ -92,7 +92,10 @@ async fn cluster_down_is_reported_and_recovers() {
     // The remaining nodes need time to agree that it has failed.
     let probe = crate::cluster::claim(&first);
     let error = loop {
-        match store.claim(&Claim { turn: QueuePolicy::Now, ..probe.clone() }, ClaimKind::Ordinary).await {
+        match store
+            .claim(&Claim { queue_policy: QueuePolicy::Now, ..probe.clone() }, ClaimKind::Ordinary)
+            .await
+        {
             Ok(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             Err(error) => break error,
         }
@@ -158,7 +161,7 @@ async fn manual_failover_keeps_leases_and_wakes_waiters() {
     let two = non_polling_store(&cluster.url(""));
     let [text, ..] = name_per_node(&cluster);
     let holder = claim(&text);
-    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim(&text) };
+    let waiter = Claim { queue_policy: QueuePolicy::Fifo, ..claim(&text) };
     let token = granted(&one, &holder).await;
     let status = two.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
     let replica = cluster.replicas_of(0).unwrap()[0];

@@ -28,7 +28,7 @@ async fn minimum_permissions_suffice() {
     let one = restricted_store(&cluster);
     let two = restricted_store(&cluster);
     let holder = claim("least");
-    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim("least") };
+    let waiter = Claim { queue_policy: QueuePolicy::Fifo, ..claim("least") };
     let token = granted(&one, &holder).await;
     let status = two.claim(&waiter, ClaimKind::Ordinary).await.unwrap();
     let (slot, from, to) = locate(&cluster, "least");
@@ -53,7 +53,7 @@ async fn minimum_permissions_suffice() {
         let check = check(&one, name).await;
         assert_eq!(check.health, Health::Ok, "{check:?}");
     }
-    let greeting = one.doctor().unwrap().greet().await.unwrap();
+    let greeting = one.doctor().unwrap().describe().await.unwrap();
     assert!(greeting.contains("a cluster of 3 masters"), "{greeting}");
 }
 

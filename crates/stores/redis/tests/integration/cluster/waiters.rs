@@ -61,7 +61,7 @@ async fn waiter_is_notified_after_a_migration() {
     let one = non_polling_store(&cluster.url(""));
     let two = non_polling_store(&cluster.url(""));
     let holder = claim("told");
-    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim("told") };
+    let waiter = Claim { queue_policy: QueuePolicy::Fifo, ..claim("told") };
     let token = granted(&one, &holder).await;
     let cursor = waiting(&two, &waiter).await;
     let (slot, _, to) = locate(&cluster, "told");
@@ -81,7 +81,7 @@ async fn waiter_is_notified_after_a_migration() {
 async fn migration_keeps_the_queue_order() {
     let cluster = cluster!(masters_only());
     let stores = [store(&cluster, ""), store(&cluster, ""), store(&cluster, "")];
-    let claims = [(); 3].map(|()| Claim { turn: QueuePolicy::Fifo, ..claim("order") });
+    let claims = [(); 3].map(|()| Claim { queue_policy: QueuePolicy::Fifo, ..claim("order") });
     granted(&stores[0], &claims[0]).await;
     for at in [1, 2] {
         waiting(&stores[at], &claims[at]).await;
@@ -105,7 +105,7 @@ async fn broadcast_replaces_denied_shard_channels() {
     let one = non_polling_store(&cluster.url(""));
     let two = non_polling_store(&cluster.url(""));
     let holder = claim("all");
-    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim("all") };
+    let waiter = Claim { queue_policy: QueuePolicy::Fifo, ..claim("all") };
     granted(&one, &holder).await;
     let cursor = waiting(&two, &waiter).await;
     release(&one, &holder).await;
@@ -115,7 +115,7 @@ async fn broadcast_replaces_denied_shard_channels() {
     assert_eq!(counts(&cluster, from, &["publish", "spublish"]), [1, 0]);
     // The slot's new node has no subscriber. The notification still arrives and the waiter keeps its
     // position.
-    let next = Claim { turn: QueuePolicy::Fifo, ..claim("all") };
+    let next = Claim { queue_policy: QueuePolicy::Fifo, ..claim("all") };
     let cursor = waiting(&one, &next).await;
     cluster.move_slot(slot, to).unwrap();
     release(&two, &waiter).await;

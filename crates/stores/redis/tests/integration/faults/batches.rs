@@ -25,7 +25,7 @@ async fn grants_only_free_locks_and_only_once() {
         .await
         .unwrap();
     let _: () = command(&server, &["SET", "lock:foreign", "theirs", "PX", "30000"]);
-    waits(&store, &Claim { turn: QueuePolicy::Fifo, ..shared("line") }).await;
+    waits(&store, &Claim { queue_policy: QueuePolicy::Fifo, ..shared("line") }).await;
     end(&store, &released).await;
     let refused = ["line", "twice", "held", "read", "shut", "foreign"].map(claim);
     let claims: Vec<_> = [claim("twice")].into_iter().chain(refused).collect();

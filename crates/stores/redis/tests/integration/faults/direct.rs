@@ -56,7 +56,7 @@ async fn respects_and_serves_the_queue() {
     let store = store(&server, "?timeout=30s");
     open_socket(&store).await;
     let holder = claim("job");
-    let waiter = Claim { turn: QueuePolicy::Fifo, ..shared("job") };
+    let waiter = Claim { queue_policy: QueuePolicy::Fifo, ..shared("job") };
     direct_grant(&store, &holder).unwrap();
     let cursor = waits(&other, &waiter).await;
     store.direct().unwrap().release(&holder.name, holder.id, TIMEOUT).unwrap().unwrap();

@@ -35,9 +35,9 @@ fn advance(server: &Server, clock: &Clock, by: Duration) {
 async fn lock_is_free_after_an_upgraded_holder_crashes() {
     let Some((server, store, clock)) = start() else { return };
     for text in ["current", "older"] {
-        let reader = Claim { share: LockMode::UPGRADEABLE, ..claim(text) };
+        let reader = Claim { lock_mode: LockMode::UPGRADEABLE, ..claim(text) };
         granted(&store, &reader).await;
-        granted(&store, &Claim { share: LockMode::EXCLUSIVE, reshape: 1, ..reader }).await;
+        granted(&store, &Claim { lock_mode: LockMode::EXCLUSIVE, mode_sequence: 1, ..reader }).await;
     }
     // An older client's upgrade drops this expiry.
     let _: i64 = command(&server, &["PERSIST", "lh:{lock:older}:h"]);
@@ -69,12 +69,12 @@ async fn renewal_is_counted_once_in_a_batch_that_finds_an_expired_holder() {
 fn random_claim(rng: &mut fastrand::Rng) -> Claim {
     let shares =
         [LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::UPGRADEABLE, LockMode::permits(1, 2).unwrap()];
-    let aftermath = LockDelay { delay: Duration::from_secs(5), at_least: Duration::from_secs(100) };
+    let lock_delay = LockDelay { delay: Duration::from_secs(5), at_least: Duration::from_secs(100) };
     Claim {
-        share: rng.choice(shares).unwrap(),
-        turn: rng.choice([QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo]).unwrap(),
+        lock_mode: rng.choice(shares).unwrap(),
+        queue_policy: rng.choice([QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo]).unwrap(),
         ttl: Duration::from_secs(rng.choice([1, 30, 200]).unwrap()),
-        aftermath: if rng.u8(..4) == 0 { aftermath } else { LockDelay::NONE },
+        lock_delay: if rng.u8(..4) == 0 { lock_delay } else { LockDelay::NONE },
         ..claim("random")
     }
 }
@@ -93,12 +93,15 @@ async fn every_key_has_an_expiry() {
                 match operation {
                     0 | 1 => *claim = random_claim(&mut rng),
                     2 => {
-                        claim.share = random_claim(&mut rng).share;
-                        claim.reshape += 1;
+                        claim.lock_mode = random_claim(&mut rng).lock_mode;
+                        claim.mode_sequence += 1;
                     }
                     3 => {
-                        *claim =
-                            Claim { share: claim.share, succeeds: Some(claim.id), ..random_claim(&mut rng) }
+                        *claim = Claim {
+                            lock_mode: claim.lock_mode,
+                            succeeds: Some(claim.id),
+                            ..random_claim(&mut rng)
+                        }
                     }
                     _ => {}
                 }

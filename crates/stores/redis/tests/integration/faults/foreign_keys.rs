@@ -32,7 +32,7 @@ async fn plain_key_excludes_both_ways() {
     // Readers also occupy the key.
     let reader = shared("report");
     store.release(&name("report"), reader.id, ReleaseMode::Open).await.unwrap();
-    let reader = Claim { turn: QueuePolicy::Now, ..shared("readers") };
+    let reader = Claim { queue_policy: QueuePolicy::Now, ..shared("readers") };
     granted(&store, &reader).await;
     assert_eq!(
         command::<Option<String>>(&server, &["SET", "lock:readers", "x", "NX"]),

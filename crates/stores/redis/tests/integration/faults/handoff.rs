@@ -9,9 +9,9 @@ use crate::faults::*;
 async fn woken_waiter_has_its_full_ttl_in_the_store() {
     let server = server!();
     let store = store(&server, "?timeout=20s");
-    for (turn, tokens) in [(QueuePolicy::Any, 1), (QueuePolicy::Fifo, 1), (QueuePolicy::Fifo, 8)] {
+    for (queue_policy, tokens) in [(QueuePolicy::Any, 1), (QueuePolicy::Fifo, 1), (QueuePolicy::Fifo, 8)] {
         let holder = claim("job");
-        let waiter = Claim { turn, tokens, ..claim("job") };
+        let waiter = Claim { queue_policy, tokens, ..claim("job") };
         granted(&store, &holder).await;
         let cursor = waits(&store, &waiter).await;
         end(&store, &holder).await;

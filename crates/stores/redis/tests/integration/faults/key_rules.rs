@@ -28,7 +28,7 @@ fn behind(rule: Rule, count: usize) -> Option<(Vec<Server>, RedisProxy)> {
 }
 
 fn fair(text: &str) -> Claim {
-    Claim { turn: QueuePolicy::Fifo, ..claim(text) }
+    Claim { queue_policy: QueuePolicy::Fifo, ..claim(text) }
 }
 
 #[tokio::test]
@@ -135,7 +135,7 @@ async fn endpoint_and_cluster_clients_share_locks_and_tokens() {
         }
     }
     let store = open(&url("tair"));
-    assert!(store.greet().await.unwrap().contains("one endpoint for several shards"));
+    assert!(store.describe().await.unwrap().contains("one endpoint for several shards"));
     let checks = store.checkup().await;
     assert!(checks.iter().all(|check| check.health < Health::Failed), "{checks:?}");
 }

@@ -52,8 +52,8 @@ async fn unknown_marker_format_is_an_error() {
         let _: redis::Value = command(&server, args);
         let before: Vec<u8> = command(&server, &["DUMP", key]);
         for error in [
-            store.marks(MarkerKind::Once, &name("job")).await.unwrap_err(),
-            store.marks_with_key(MarkerKind::Once, &name("job"), "today").await.unwrap_err(),
+            store.markers(MarkerKind::Once, &name("job")).await.unwrap_err(),
+            store.markers_with_key(MarkerKind::Once, &name("job"), "today").await.unwrap_err(),
             store.mark(&marker("today")).await.unwrap_err(),
             store.mark(&marker("tomorrow")).await.unwrap_err(),
             store.unmark(MarkerKind::Once, &name("job"), "today").await.unwrap_err(),
@@ -87,7 +87,7 @@ async fn one_marker_among_many_is_changed_without_reading_the_others() {
     let _: () = command(&server, &["ACL", "SETUSER", "default", "-hgetall"]);
     assert_eq!(store.mark(&marker("second")).await.unwrap(), MarkerOutcome::Made);
     assert!(matches!(store.mark(&marker("k7")).await.unwrap(), MarkerOutcome::Already(_)));
-    assert_eq!(store.marks_with_key(MarkerKind::Once, &job, "second").await.unwrap().len(), 1);
+    assert_eq!(store.markers_with_key(MarkerKind::Once, &job, "second").await.unwrap().len(), 1);
     assert!(store.unmark(MarkerKind::Once, &job, "second").await.unwrap());
     let fifty_years = 50 * 365 * 24 * 3600;
     assert!(command::<i64>(&server, &["TTL", MARKERS]) > fifty_years, "the hash outlives every marker");
@@ -101,7 +101,7 @@ async fn expired_markers_among_many_are_removed_by_later_writes() {
     let has_expired_marker = || command::<bool>(&server, &["HEXISTS", MARKERS, "expired2"]);
     seed(&server, "k", 200, LATE);
     store.mark(&marker("first")).await.unwrap();
-    assert_eq!(store.marks(MarkerKind::Once, &job).await.unwrap().len(), 201, "the schedule is no marker");
+    assert_eq!(store.markers(MarkerKind::Once, &job).await.unwrap().len(), 201, "the schedule is no marker");
 
     seed(&server, "expired", 2, "2");
     assert_eq!(store.mark(&marker("expired1")).await.unwrap(), MarkerOutcome::Made);
@@ -118,7 +118,7 @@ async fn expired_markers_among_many_are_removed_by_later_writes() {
 
     assert_eq!(store.mark(&marker("\0sweep")).await.unwrap(), MarkerOutcome::Made);
     store.mark(&marker("after")).await.unwrap();
-    assert_eq!(store.marks_with_key(MarkerKind::Once, &job, "\0sweep").await.unwrap().len(), 1);
+    assert_eq!(store.markers_with_key(MarkerKind::Once, &job, "\0sweep").await.unwrap().len(), 1);
 }
 
 #[tokio::test]

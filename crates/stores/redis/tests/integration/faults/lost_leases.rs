@@ -50,7 +50,7 @@ async fn downgrade_between_the_requests_of_a_renewal_is_not_a_loss() {
     let store = store(&server, "");
     let writer = claim("x");
     let token = granted(&store, &writer).await;
-    let reader = Claim { share: LockMode::SHARED, reshape: 1, succeeds: Some(writer.id), ..writer };
+    let reader = Claim { lock_mode: LockMode::SHARED, mode_sequence: 1, succeeds: Some(writer.id), ..writer };
     // This connects, and loads the scripts for both forms.
     assert_renewed(&renewer, &reader, token).await;
     proxy.fail_at_request(1, Fault::Freeze);

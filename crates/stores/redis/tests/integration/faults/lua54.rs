@@ -71,7 +71,8 @@ async fn use_locks(store: &RedisStore) {
 
 async fn use_queue(store: &RedisStore) {
     // Compared as text, position 9 would come after 10.
-    let claims: Vec<_> = (0..12).map(|_| Claim { turn: QueuePolicy::Fifo, ..claim("queue") }).collect();
+    let claims: Vec<_> =
+        (0..12).map(|_| Claim { queue_policy: QueuePolicy::Fifo, ..claim("queue") }).collect();
     granted(store, &claims[0]).await;
     for waiter in &claims[1..] {
         waits(store, waiter).await;
@@ -107,8 +108,8 @@ async fn use_ledger(store: &RedisStore) {
     ));
     assert!(store.unmark(kind, &name, "done").await.unwrap());
     assert!(store.unmark(kind, &name, "0").await.unwrap());
-    assert_eq!(store.marks(kind, &name).await.unwrap().len(), 130);
-    assert_eq!(store.marks_with_key(kind, &name, "1").await.unwrap().len(), 1);
+    assert_eq!(store.markers(kind, &name).await.unwrap().len(), 130);
+    assert_eq!(store.markers_with_key(kind, &name, "1").await.unwrap().len(), 1);
 
     let by = "me".to_owned();
     let record =

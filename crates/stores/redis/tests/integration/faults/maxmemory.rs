@@ -10,7 +10,7 @@ async fn renews_and_releases_but_does_not_grant() {
     let store = store(&server, "");
     let plain = claim("plain");
     let reader = shared("reader");
-    let upgradeable = Claim { share: LockMode::UPGRADEABLE, ..claim("reader") };
+    let upgradeable = Claim { lock_mode: LockMode::UPGRADEABLE, ..claim("reader") };
     let mut tokens = Vec::new();
     for claim in [&plain, &reader, &upgradeable] {
         tokens.push((claim, granted(&store, claim).await));

@@ -53,7 +53,7 @@ async fn minimum_permissions_suffice() {
         age: Duration::ZERO,
     };
     assert_eq!(ledger.mark(&marker).await.unwrap(), MarkerOutcome::Made);
-    assert_eq!(ledger.marks(MarkerKind::Once, &marker.name).await.unwrap().len(), 1);
+    assert_eq!(ledger.markers(MarkerKind::Once, &marker.name).await.unwrap().len(), 1);
     assert!(ledger.unmark(MarkerKind::Once, &marker.name, "today").await.unwrap());
     let name = marker.name.clone();
     let by = String::new();
@@ -85,7 +85,7 @@ async fn release_works_without_publish() {
     let url = format!("redis://mute:pw@{}", server.running().address());
     let mute = RedisStore::open(&patient(&url).parse().unwrap()).unwrap();
     let other = store(&server, "");
-    let fair = |text| Claim { turn: QueuePolicy::Fifo, ..claim(text) };
+    let fair = |text| Claim { queue_policy: QueuePolicy::Fifo, ..claim(text) };
     // Each pair takes another path through the release script.
     for (holder, waiter) in [(claim("a"), claim("a")), (claim("b"), fair("b")), (shared("c"), claim("c"))] {
         granted(&mute, &holder).await;

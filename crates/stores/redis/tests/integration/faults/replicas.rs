@@ -177,7 +177,7 @@ async fn handoff_gives_no_unreplicated_grant() {
     let one = store(&primary, "");
     let two = store(&primary, REPLICATED);
     let holder = claim("handed");
-    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim("handed") };
+    let waiter = Claim { queue_policy: QueuePolicy::Fifo, ..claim("handed") };
     granted(&one, &holder).await;
     waits(&two, &waiter).await;
     end(&one, &holder).await;
@@ -201,9 +201,10 @@ async fn markers_wait_for_replicas() {
 #[tokio::test]
 async fn unreplicated_upgrade_keeps_the_lease() {
     let server = server!();
-    let reader = Claim { share: LockMode::UPGRADEABLE, ..claim("upgraded") };
+    let reader = Claim { lock_mode: LockMode::UPGRADEABLE, ..claim("upgraded") };
     granted(&store(&server, ""), &reader).await;
-    let upgrade = Claim { share: LockMode::EXCLUSIVE, reshape: 1, succeeds: Some(reader.id), ..reader };
+    let upgrade =
+        Claim { lock_mode: LockMode::EXCLUSIVE, mode_sequence: 1, succeeds: Some(reader.id), ..reader };
     let error = store(&server, REPLICATED).claim(&upgrade, ClaimKind::Ordinary).await.unwrap_err();
     assert_too_few(&error);
     waits(&store(&server, ""), &non_blocking(claim("upgraded"))).await;

@@ -26,7 +26,7 @@ async fn locks_work_and_doctor_says_what_it_cannot_check() {
         let token = granted(&store, &holder).await;
         assert_renewed(&store, &holder, token).await;
         assert_eq!(end(&store, &holder).await, Release::Released);
-        let greeting = store.greet().await.unwrap();
+        let greeting = store.describe().await.unwrap();
         assert!(greeting.contains(role), "{greeting}");
         let checks = store.checkup().await;
         let check = |name| checks.iter().find(|check| check.name == name).unwrap();

@@ -47,7 +47,7 @@ async fn queue_markers_and_records_stay_on_the_server() {
     );
     for error in [
         store.inspect(&name("job")).await.unwrap_err(),
-        store.marks(MarkerKind::Once, &name("job")).await.unwrap_err(),
+        store.markers(MarkerKind::Once, &name("job")).await.unwrap_err(),
         store.mark(&marker("today")).await.unwrap_err(),
         store.records(None, RecordId(0), 10).await.unwrap_err(),
     ] {
@@ -63,7 +63,7 @@ async fn overwritten_counter_is_refused() {
     let server = server!();
     let store = store(&server, "?timeout=30s");
     let holder = claim("held");
-    let waiter = Claim { turn: QueuePolicy::Fifo, ..claim("held") };
+    let waiter = Claim { queue_policy: QueuePolicy::Fifo, ..claim("held") };
     granted(&store, &holder).await;
     waits(&store, &waiter).await;
     fill(&server, "redis.call('MSET', 'leasehold:tokens', huge, 'leasehold:{records}:last', huge)");

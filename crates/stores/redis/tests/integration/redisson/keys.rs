@@ -31,8 +31,8 @@ async fn the_key_is_absent_or_a_hash_with_a_ttl_in_every_state() {
         assert!(store.end_cooldown(&name(key), &successor.owner).await.unwrap());
         assert!(!deployment.on::<bool>("EXISTS", key, ""));
 
-        let aftermath = LockDelay { delay: Duration::ZERO, at_least: MINUTE };
-        granted(&store, &Claim { ttl: Duration::from_millis(100), aftermath, ..claim(key) }).await;
+        let lock_delay = LockDelay { delay: Duration::ZERO, at_least: MINUTE };
+        granted(&store, &Claim { ttl: Duration::from_millis(100), lock_delay, ..claim(key) }).await;
         wait::until_async("the lock delay", async || {
             store.inspect(&name(key)).await.unwrap().closed.is_some()
         })
@@ -151,7 +151,7 @@ async fn unsupported_settings_are_refused() {
     );
 
     let Some(deployment) = Deployment::single() else { return };
-    let shared = Claim { share: LockMode::SHARED, ..claim("shared") };
+    let shared = Claim { lock_mode: LockMode::SHARED, ..claim("shared") };
     let error = deployment.store("redisson").claim(&shared, ClaimKind::Ordinary).await.unwrap_err();
     assert!(error.code() == Code::UNSUPPORTED && error.to_string().contains("layout=redisson"), "{error}");
 }

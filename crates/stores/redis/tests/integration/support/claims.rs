@@ -9,8 +9,8 @@ use leasehold_core::{Claim, Grant, QueuePolicy, Release, Result, State, Store, T
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates an exclusive claim with a fresh ID and a 30 s TTL.
-pub(crate) fn claim(text: &str, turn: QueuePolicy) -> Claim {
-    Claim { turn, ..direct::claim(text) }
+pub(crate) fn claim(text: &str, queue_policy: QueuePolicy) -> Claim {
+    Claim { queue_policy, ..direct::claim(text) }
 }
 
 /// Submits fresh claims in one call, and returns their states in order.

@@ -69,7 +69,7 @@ async fn close_unused<D: Database>(pool: Weak<Pool<D>>) {
         let unused = pool.take_unused(now);
         let next_check = pool.next_idle_check(now);
         drop(pool);
-        let closing = join_all(unused.into_iter().map(|idle| idle.connection.close_in_order()));
+        let closing = join_all(unused.into_iter().map(|idle| idle.connection.close_gracefully()));
         drop(tokio::time::timeout(timeout, closing).await);
         clock.sleep_until(next_check).await;
     }

@@ -107,7 +107,7 @@ impl<D: Database> Pool<D> {
         let connection = connection?;
         self.second_logins.store(MAX_SECOND_LOGINS, Ordering::Relaxed);
         if set_up == SetUp::AtOnce {
-            self.note_server(connection.server());
+            self.note_server(connection.server_identity());
         }
         Ok(connection)
     }

@@ -22,7 +22,7 @@ pub(super) async fn create_with_directory(
     claim: &Claim,
 ) -> Result<Option<Created>> {
     let queue = cx.paths.queue(&claim.name);
-    let prefix = node_prefix(claim.id, claim.share);
+    let prefix = node_prefix(claim.id, claim.lock_mode);
     let node = format!("{prefix}{:010}", 0);
     let data = session.first_value(claim).to_bytes();
     let mut multi = session.client().new_multi_writer();

@@ -14,7 +14,7 @@ const WRITERS: [&str; 2] =
     ["_c_1e3c1f0e-8a52-4a5e-9d5c-0f1e2d3c4b5a-__WRIT__", "ba1b2c3d4e5f60718293a4b5c6d7e8f9__lock__"];
 
 fn claim_in_mode(mode: LockMode) -> Claim {
-    Claim { share: mode, id: ClaimId::random().unwrap(), ..claim("job") }
+    Claim { lock_mode: mode, id: ClaimId::random().unwrap(), ..claim("job") }
 }
 
 /// Appends a third-party node to the queue and returns its path.
@@ -39,7 +39,7 @@ async fn foreign_readers_share_with_readers_and_block_writers() {
         let cursor = waits(&store, &writer).await;
         let snapshot = store.inspect(&reader.name).await.unwrap();
         let modes: Vec<_> =
-            snapshot.holders.iter().map(|entry| (entry.share, entry.token.is_some())).collect();
+            snapshot.holders.iter().map(|entry| (entry.lock_mode, entry.token.is_some())).collect();
         assert_eq!(modes, [(LockMode::SHARED, false), (LockMode::SHARED, true)], "{stem}");
         assert!(!snapshot.holders.iter().any(Entry::has_expired), "{snapshot:?}");
         assert_eq!(end(&store, &reader).await, Release::Released);

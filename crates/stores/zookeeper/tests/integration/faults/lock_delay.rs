@@ -16,11 +16,11 @@ use crate::support::with_default_timeout;
 const TTL: Duration = Duration::from_secs(3);
 
 fn claim_with_delay(delay: Duration, at_least: Duration) -> Claim {
-    Claim { ttl: TTL, aftermath: LockDelay { delay, at_least }, ..claim("job") }
+    Claim { ttl: TTL, lock_delay: LockDelay { delay, at_least }, ..claim("job") }
 }
 
 fn no_wait_claim() -> Claim {
-    Claim { turn: QueuePolicy::Now, ..claim("job") }
+    Claim { queue_policy: QueuePolicy::Now, ..claim("job") }
 }
 
 /// Lists the cooldown markers on the server.

@@ -298,8 +298,8 @@ async fn grants_and_moves_rely_only_on_proven_sessions() {
     assert_eq!(setup.count(MULTI), 2, "a write must prove the session before the node moves there");
     end(&setup.store, &waiter).await;
 
-    let aftermath = LockDelay { delay: Duration::from_secs(1), ..LockDelay::NONE };
-    for waiter in [Claim { aftermath, ..claim("job") }, Claim { anchored: true, ..claim("job") }] {
+    let lock_delay = LockDelay { delay: Duration::from_secs(1), ..LockDelay::NONE };
+    for waiter in [Claim { lock_delay, ..claim("job") }, Claim { anchored: true, ..claim("job") }] {
         assert!(setup.grant_after_wait(&waiter).await.ttl > SHORT_GRANT);
         end(&setup.store, &waiter).await;
     }

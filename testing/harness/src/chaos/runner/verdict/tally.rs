@@ -70,12 +70,12 @@ impl fmt::Display for RoundResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { fault, seed, windows, report, lost, endangered, during_fault, .. } = self;
         let Self { writes, starved, .. } = self;
-        let WriteTotals { accepted, refused, lost: gone, lost_open } = writes;
+        let WriteTotals { accepted, refused, lost: gone, lost_unfenced } = writes;
         write!(
             f,
             "{:<16} {:>3} times, {:>5} grants ({:>5} contended), {:>4} renewals, {:>3} endangered, {:>3} lost; \
              during faults {} granted, {} renewed, {} released; {} overlaps ({}); {} tokens compared; \
-             fenced writes: {accepted} accepted, {refused} refused, {gone} lost; unfenced: {lost_open} lost; \
+             fenced writes: {accepted} accepted, {refused} refused, {gone} lost; unfenced: {lost_unfenced} lost; \
              recovered after {:.2} TTLs; worst wake-up delay {starved:.0?}; seed {seed}",
             fault.name,
             windows.len(),
