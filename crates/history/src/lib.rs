@@ -1,5 +1,7 @@
 //! The record format and the checker for histories of lock operations.
 //!
+//! This crate is internal to Leasehold, and has no stable API. `leasehold-conformance` re-exports what a store's tests need.
+//!
 //! Each process writes a [`Record`] before and after each call, stamped with the boot clock, which all processes of
 //! a host share. [`check_history`] then checks all records together: no two leases that exclude each other were valid
 //! at once, each was valid when its caller received it, tokens rose, and waiters were served in queue order.

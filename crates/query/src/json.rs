@@ -30,7 +30,6 @@ pub fn line(value: &impl Serialize) -> String {
 }
 
 /// Implements `Display` for an enum with its JSON names, so that text and JSON output agree.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! display_json_name {
     ($name:ty) => {

@@ -2,7 +2,7 @@
 //!
 //! A server keeps no lease state. Each lease is known only to the store, so any server can renew or release it.
 //!
-//! This crate is internal to the CLI, and may change in any release. Its routes and their JSON do not. Like the CLI,
+//! This crate is internal to the CLI, and has no stable API. Its routes and their JSON are stable. Like the CLI,
 //! it is not built for Windows.
 #![cfg(unix)]
 

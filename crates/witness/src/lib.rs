@@ -1,5 +1,7 @@
 //! Contention workloads that record their histories, for testing a store's guarantees.
 //!
+//! This crate is internal to Leasehold, and has no stable API.
+//!
 //! [`Worker`]s are clients within one process, for chaos tests and simulations. In a
 //! [contention test](contention::run), each contender is a separate process that can be killed or frozen. A
 //! [stall test](stalls::run) stalls callers between grant and delivery, on each path that an acquire can take.

@@ -1,5 +1,7 @@
 //! Leasehold store for etcd, compatible with `etcdctl lock`.
 //!
+//! This crate is internal to Leasehold, and has no stable API. Use the feature `etcd` of the `leasehold` crate.
+//!
 //! ```no_run
 //! use leasehold_etcd::EtcdStore;
 //!
@@ -41,7 +43,6 @@ mod conn;
 mod doctor;
 mod error;
 #[cfg(any(test, fuzzing))]
-#[doc(hidden)]
 pub mod fuzz;
 mod ledger;
 mod ops;

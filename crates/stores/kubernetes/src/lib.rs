@@ -1,5 +1,7 @@
 //! The Leasehold store for Kubernetes, on `coordination.k8s.io` Leases.
 //!
+//! This crate is internal to Leasehold, and has no stable API. Use the feature `kubernetes` of the `leasehold` crate.
+//!
 //! The API server expires nothing, so a client takes over a lock after it has seen the Lease unrenewed for its whole
 //! duration, or once the Lease is long over by all clocks. A lock whose name is a valid object name is the Lease of that
 //! name, and excludes client-go's leader election.
@@ -55,7 +57,6 @@ fn with_settings(settings: Settings, clock: Clock) -> impl Store + use<> {
 /// Opens the store for `leasehold`. It is not generic, so the store's code is compiled once, in this crate.
 ///
 /// It blocks while a login plug-in runs, because no timeout of a request applies here.
-#[doc(hidden)]
 pub fn open_dyn(url: &StoreUrl, clock: Clock, variables: Lookup<'_>) -> Result<Arc<dyn Store>> {
     let settings = Settings::parse(url, variables)?;
     settings.log_in_now();

@@ -1,5 +1,7 @@
 //! The Leasehold store for MongoDB: a standalone server, a replica set or a sharded cluster.
 //!
+//! This crate is internal to Leasehold, and has no stable API. Use the feature `mongodb` of the `leasehold` crate.
+//!
 //! Each lock is one document, changed by conditional writes that a majority has journaled. The primary's clock decides
 //! expiry, also behind a router. `docs/stores/mongodb.md` has the URL, the permissions and the limits.
 //!
@@ -45,7 +47,6 @@ fn with_settings(settings: config::Settings, clock: Clock) -> impl Store + use<>
 }
 
 /// Opens the store for `leasehold`. It is not generic, so the store's code is compiled once, in this crate.
-#[doc(hidden)]
 pub fn open_dyn(url: &StoreUrl, clock: Clock, variables: Lookup<'_>) -> Result<Arc<dyn Store>> {
     Ok(Arc::new(with_settings(config::Settings::parse(url, variables)?, clock)))
 }

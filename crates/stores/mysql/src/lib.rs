@@ -1,5 +1,7 @@
 //! Leasehold's MySQL and MariaDB store, for fleets that already run one of them.
 //!
+//! This crate is internal to Leasehold, and has no stable API. Use the feature `mysql` of the `leasehold` crate.
+//!
 //! ```no_run
 //! use leasehold_mysql::MySqlStore;
 //!
@@ -48,7 +50,6 @@ use leasehold_core::{Clock, Result, Store, StoreUrl};
 pub type MySqlStore = leasehold_sql::SqlStore<MySql>;
 
 /// Opens the store for `leasehold`. It is not generic, so the store's code is compiled once, in this crate.
-#[doc(hidden)]
 pub fn open_dyn(
     url: &StoreUrl,
     clock: Clock,

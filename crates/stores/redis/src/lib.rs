@@ -1,5 +1,7 @@
 //! Leasehold store for Redis, Valkey and Tair, compatible with existing Redis locks in any language.
 //!
+//! This crate is internal to Leasehold, and has no stable API. Use the feature `redis` of the `leasehold` crate.
+//!
 //! ```no_run
 //! use leasehold_redis::RedisStore;
 //!
@@ -56,7 +58,6 @@ mod conn;
 mod doctor;
 mod error;
 #[cfg(any(test, fuzzing))]
-#[doc(hidden)]
 pub mod fuzz;
 mod ledger;
 mod ops;
@@ -67,7 +68,6 @@ mod store;
 mod sys;
 mod watch;
 
-#[doc(hidden)]
 pub use config::implied_prefix;
 pub use config::store_identity;
 pub use conn::dial::{Dial, Transport};

@@ -31,7 +31,6 @@ pub fn shares_shedlock(url: &StoreUrl) -> Result<bool, UrlError> {
 /// # Errors
 ///
 /// Returns an error if the option is neither true nor false.
-#[doc(hidden)]
 pub fn few_connections(url: &StoreUrl) -> Result<bool, UrlError> {
     let Some(value) = url.options.get("few_connections") else { return Ok(false) };
     match &*value.to_ascii_lowercase() {
@@ -46,7 +45,6 @@ pub fn few_connections(url: &StoreUrl) -> Result<bool, UrlError> {
 /// # Errors
 ///
 /// Returns an error if two spellings have different values.
-#[doc(hidden)]
 pub fn aliased<'a>(
     url: &'a StoreUrl,
     names: &[&'static str],
@@ -60,7 +58,6 @@ pub fn aliased<'a>(
 }
 
 /// Returns the error for an option's invalid value.
-#[doc(hidden)]
 #[must_use]
 pub fn invalid_option(name: &str, value: &str, help: &str) -> UrlError {
     UrlError::new(format!("invalid {name}={value:?}"), help)
@@ -72,7 +69,6 @@ pub fn invalid_option(name: &str, value: &str, help: &str) -> UrlError {
 /// # Errors
 ///
 /// Returns an error if the option is not a whole number of seconds.
-#[doc(hidden)]
 pub fn connect_timeout(url: &StoreUrl, timeout: Duration) -> Result<Duration, UrlError> {
     let Some(value) = url.options.get("connect_timeout") else { return Ok(timeout) };
     let help = "write whole seconds, such as connect_timeout=10";

@@ -40,7 +40,6 @@ impl Failure {
     }
 
     /// Creates the error for a reply with a number or SQLSTATE that the store does not list.
-    #[doc(hidden)]
     #[must_use]
     pub fn unlisted(state: &str, message: impl Into<String>) -> Self {
         if STATEMENT_FAULTS.iter().any(|class| state.starts_with(class)) {
@@ -51,7 +50,6 @@ impl Failure {
     }
 
     /// Notes that the reply has ended the session. That matters only for an unrecognized one, as the others tell.
-    #[doc(hidden)]
     #[must_use]
     pub fn ending_session(self) -> Self {
         if self.is_unrecognized() { self.interrupting().with_recovery(Recovery::Away) } else { self }

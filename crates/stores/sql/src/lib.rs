@@ -1,7 +1,9 @@
 //! The shared implementation of Leasehold's SQL stores: queues stored as rows, short transactions and
 //! notifications.
 //!
-//! To use locks, depend on the `leasehold` crate. To support another database, implement [`Database`].
+//! This crate is internal to Leasehold, and has no stable API.
+//!
+//! Each of those stores implements [`Database`].
 //!
 //! # How it works
 //!
@@ -30,7 +32,6 @@ mod conn;
 mod doctor;
 mod error;
 #[cfg(any(test, fuzzing))]
-#[doc(hidden)]
 pub mod fuzz;
 mod ledger;
 mod ops;
@@ -41,20 +42,14 @@ mod watch;
 
 pub use config::{TIMEOUT, aliased, connect_timeout, few_connections, invalid_option, shares_shedlock};
 pub use conn::database::{Connection, Database, ListenCallback};
-#[doc(hidden)]
 pub use conn::hosts::standing::{Replication, Standing, Timeline};
-#[doc(hidden)]
 pub use conn::hosts::{Answer, Dial, Hosts, Precedence};
-#[doc(hidden)]
 pub use conn::pace::Pace;
 pub use error::{Failure, Recovery, Result};
 pub use schema::Setup;
-#[doc(hidden)]
 pub use schema::arrays::LedgerSql;
-#[doc(hidden)]
 pub use schema::dialect::GateSql;
 pub use schema::dialect::{Dialect, Migration, ShedlockSql};
-#[doc(hidden)]
 pub use schema::shortcuts::{Shortcuts, SingleShortcuts};
 pub use schema::statement::{Cell, Row, Statement, Value};
 pub use store::SqlStore;

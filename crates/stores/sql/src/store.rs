@@ -53,7 +53,6 @@ impl<D: Database> SqlStore<D> {
     }
 
     /// Like [`open_with`](Self::open_with), for a database whose settings do not all come from a URL.
-    #[doc(hidden)]
     pub fn of(database: D, clock: Clock) -> Result<Self> {
         let client = Client::new(database, clock);
         let listener_id =

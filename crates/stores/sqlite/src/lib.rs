@@ -1,6 +1,8 @@
 //! Leasehold's SQLite store: locks for the processes of one host, with no server. It runs on Linux, macOS and
 //! Windows.
 //!
+//! This crate is internal to Leasehold, and has no stable API. Use the feature `sqlite` of the `leasehold` crate.
+//!
 //! ```no_run
 //! use leasehold_sqlite::SqliteStore;
 //!

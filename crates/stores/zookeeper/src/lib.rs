@@ -1,6 +1,8 @@
 //! Leasehold store for ZooKeeper, compatible with the standard lock recipe. Its tokens do not depend on a
 //! clock.
 //!
+//! This crate is internal to Leasehold, and has no stable API. Use the feature `zookeeper` of the `leasehold` crate.
+//!
 //! ```no_run
 //! use leasehold_zookeeper::ZooKeeperStore;
 //!
@@ -39,7 +41,6 @@ mod conn;
 mod doctor;
 mod error;
 #[cfg(any(test, fuzzing))]
-#[doc(hidden)]
 pub mod fuzz;
 mod ledger;
 mod ops;

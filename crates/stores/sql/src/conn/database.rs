@@ -39,20 +39,16 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     /// Statements for the most common requests.
     const SHORTCUTS: Option<Shortcuts> = None;
 
-    /// The same for one lock at a time, if the database has no [`SHORTCUTS`](Self::SHORTCUTS). Not a stable interface.
-    #[doc(hidden)]
+    /// The same for one lock at a time, if the database has no [`SHORTCUTS`](Self::SHORTCUTS).
     const SINGLE_SHORTCUTS: Option<SingleShortcuts> = None;
 
-    /// Statements that serve many requests to the ledger at once. Not a stable interface.
-    #[doc(hidden)]
+    /// Statements that serve many requests to the ledger at once.
     const LEDGER: Option<LedgerSql> = None;
 
-    /// The statements that keep waiters from crowding a lock's row. Not a stable interface.
-    #[doc(hidden)]
+    /// The statements that keep waiters from crowding a lock's row.
     const GATE: Option<GateSql> = None;
 
-    /// A statement after which the transaction's commit does not wait for the disk. Not a stable interface.
-    #[doc(hidden)]
+    /// A statement after which the transaction's commit does not wait for the disk.
     const RELAXED_COMMIT: Option<&'static str> = None;
 
     /// Parses a store URL and reads the files that it names. Does not connect.
@@ -73,26 +69,22 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
         self.timeout()
     }
 
-    /// Returns whether the URL asks for few connections. Not a stable interface.
-    #[doc(hidden)]
+    /// Returns whether the URL asks for few connections.
     fn has_few_connections(&self) -> bool {
         false
     }
 
-    /// Returns the estimate of the server's response time, if the back end's logins share it. Not a stable interface.
-    #[doc(hidden)]
+    /// Returns the estimate of the server's response time, if the back end's logins share it.
     fn pace(&self) -> Arc<Pace> {
         Arc::default()
     }
 
-    /// Returns the choice among the URL's hosts, if it has several. Not a stable interface.
-    #[doc(hidden)]
+    /// Returns the choice among the URL's hosts, if it has several.
     fn hosts(&self) -> Option<&Hosts> {
         None
     }
 
-    /// Starts a [survey](Hosts::survey) of the hosts, if there are several. Not a stable interface.
-    #[doc(hidden)]
+    /// Starts a [survey](Hosts::survey) of the hosts, if there are several.
     fn survey(&self) {}
 
     /// Returns the prefix of Leasehold's table names, including the schema if there is one.
@@ -126,8 +118,7 @@ pub trait Database: fmt::Debug + Send + Sync + Sized + 'static {
     async fn connect(&self) -> Result<Self::Connection>;
 
     /// Like [`connect`](Self::connect), but may leave the session's set-up and the checks of the server to the first
-    /// [batch](Connection::run), which only reads. Not a stable interface.
-    #[doc(hidden)]
+    /// [batch](Connection::run), which only reads.
     async fn log_in(&self) -> Result<Self::Connection> {
         self.connect().await
     }
@@ -196,9 +187,7 @@ pub trait Connection: fmt::Debug + Send + 'static {
     }
 
     /// Returns another handle to this connection, if it can send a batch while others are in flight. One task uses
-    /// all handles, and none outlives this one. A back end with [`Database::SHORTCUTS`] must have them. Not a stable
-    /// interface.
-    #[doc(hidden)]
+    /// all handles, and none outlives this one. A back end with [`Database::SHORTCUTS`] must have them.
     fn clone_handle(&self) -> Option<Self>
     where
         Self: Sized,
@@ -206,8 +195,7 @@ pub trait Connection: fmt::Debug + Send + 'static {
         None
     }
 
-    /// Closes an idle connection in an orderly way, so that the server logs no broken one. Not a stable interface.
-    #[doc(hidden)]
+    /// Closes an idle connection in an orderly way, so that the server logs no broken one.
     async fn close_gracefully(self)
     where
         Self: Sized,

@@ -17,7 +17,6 @@ use crate::schema::statement::{Row, Statement, Value};
 
 /// The SQL of the ledger, in PostgreSQL's syntax. Each parameter is an array with one element for each item. The last
 /// column of a result is the position of its item, from 1. `{marker}` expands to the columns that are read of a marker.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct LedgerSql {
     /// Parameter: the name.

@@ -23,7 +23,6 @@ const SINGLE_UNMARKED: &str = "NOT EXISTS (SELECT 1 FROM {t}mark m
 
 /// The SQL of the shortcuts, in PostgreSQL's syntax. Each does what the queue state machine would, or nothing. Each
 /// checks under the lock's row lock that its snapshot is still good enough. `$1` is the listener id.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct Shortcuts {
     /// Grants claims on empty queues. `{unmarked}` is a further condition on each claim `w`.
@@ -44,7 +43,6 @@ pub struct Shortcuts {
 
 /// The SQL of the shortcuts for a database that cannot chain writes in one statement. The statements run in one
 /// transaction, behind the lock's row lock. All but the first of each kind take effect only if the previous one has.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct SingleShortcuts {
     /// Inserts a lease into an empty queue. Parameters, and `{unmarked}` after them: as in [`Shortcuts::grant`].

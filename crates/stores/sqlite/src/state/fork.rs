@@ -56,7 +56,6 @@ pub(crate) fn workers() -> MutexGuard<'static, Vec<Registered>> {
 }
 
 /// While this lives, no store of this process is inside SQLite. Drop it in the parent after the fork.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct ForkPause {
     resume: Vec<mpsc::Sender<()>>,
