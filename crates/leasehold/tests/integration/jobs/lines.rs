@@ -282,7 +282,8 @@ async fn crontabs_that_agree_do_not_take_turns_at_the_definition() {
     let fleet = fleet().await;
     let lines = [LIMITED, Line { crontab: Some("other"), origin: "other", ..LIMITED }];
     let compare = async {
-        fleet.pass(5 * MINUTE).await;
+        // Both may have stored the definition as they started. The first run, at minute 5, removes one of the two.
+        fleet.pass(7 * MINUTE).await;
         let key = fleet.key_of_definition().await;
         fleet.pass(2 * HOUR).await;
         assert_eq!(fleet.key_of_definition().await, key);
