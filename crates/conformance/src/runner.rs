@@ -99,7 +99,7 @@ impl Suite {
         self
     }
 
-    /// Skips a case and prints the reason. The name that a case had in an earlier release also works.
+    /// Skips a case and prints the reason.
     #[must_use]
     pub fn known_broken(mut self, case: &'static str, why: &'static str) -> Self {
         self.broken.push((case, why));

@@ -49,9 +49,8 @@ pub(crate) struct AcquireOptions {
     /// A period in which the job must succeed only once: `hourly`, `daily`, `weekly`, `monthly`, a duration such as
     /// `15m`, or a cron expression. Any other text gets status 400.
     pub(crate) period: Option<String>,
-    /// Older API: use `period` or `once_key` instead.
-    ///
     /// Like `period`, but any other text is a constant key, for which the job succeeds once and is then skipped.
+    /// Prefer `period` or `once_key`.
     pub(crate) once: Option<String>,
     /// A key for which the job must succeed only once.
     pub(crate) once_key: Option<String>,
