@@ -319,10 +319,11 @@ impl Job {
         let leases = run.leases();
         // Work that outlasts its lease loses its value, but a failure of its own is still recorded.
         let mut own_failure = None;
-        let work = work(&run).inspect(|result| {
+        let work = work(&run).map(|result| {
             if result.is_err() {
-                own_failure = Some(Ending::of(result));
+                own_failure = Some(Ending::of(&result));
             }
+            result
         });
         // A panic may end the process, so its record cannot be left to the background.
         let worked = AssertUnwindSafe(work_under(&leases, work)).catch_unwind().await;
