@@ -51,6 +51,8 @@ pub(super) struct Run {
     pub(super) to: i64,
     /// How the work has ended, or is going to.
     pub(super) ending: Ending,
+    /// Whether the work has returned an error of its own, whatever had become of its lease.
+    pub(super) has_returned_error: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,7 +95,7 @@ impl fmt::Display for Journal {
             events.push((*from, format!("process {id} comes up on host {host} with {schedule}")));
             events.extend(stopped_at.map(|time| (time, format!("process {id} is stopped"))));
         }
-        for Run { process, period, token, from, to, ending } in &self.runs {
+        for Run { process, period, token, from, to, ending, has_returned_error: _ } in &self.runs {
             events.push((*from, format!("process {process} starts period {period} with token {token}")));
             events.push((*to, format!("process {process} ends its work: {ending:?}")));
         }

@@ -176,7 +176,13 @@ impl Program {
         let _working = Working { program: self, lease, index };
         self.stage.sleep_until(run.to).await;
         self.link.halt_if_killed().await;
-        if run.ending == Ending::Succeeded { Ok(()) } else { Err("failed") }
+        if run.ending == Ending::Succeeded {
+            return Ok(());
+        }
+        if let Some(run) = self.stage.journal.borrow_mut().runs.get_mut(index) {
+            run.has_returned_error = true;
+        }
+        Err("failed")
     }
 
     fn period_of(&self, start: SystemTime) -> Option<usize> {
@@ -199,7 +205,7 @@ impl Program {
             _ => from + period.work,
         };
         let ending = if fails { Ending::Failed } else { Ending::Succeeded };
-        Run { process: self.id, period: index, token, from, to, ending }
+        Run { process: self.id, period: index, token, from, to, ending, has_returned_error: false }
     }
 }
 

@@ -36,6 +36,7 @@ fn check_run(round: &Round<'_>, run: &Run) -> Result<(), &'static str> {
         Ending::Succeeded => outcomes == ["ok"],
         Ending::Failed | Ending::Stopped => outcomes == ["failed"],
         Ending::AtMost => outcomes == ["at_most"],
+        Ending::Broken if run.has_returned_error => outcomes == ["failed"] || outcomes == ["broken"],
         Ending::Broken => outcomes == ["lost"] || outcomes == ["broken"],
         Ending::Killed => outcomes == ["vanished"] || (outcomes.is_empty() && !is_repeated),
         Ending::Lost => !outcomes.contains(&"ok"),

@@ -59,7 +59,15 @@ impl Case {
                 Broken | Lost => "lost",
                 Killed => "vanished",
             };
-            journal.runs.push(Run { process, period: 0, token, from: at(start), to: at(start + 1), ending });
+            journal.runs.push(Run {
+                process,
+                period: 0,
+                token,
+                from: at(start),
+                to: at(start + 1),
+                ending,
+                has_returned_error: ending == Failed,
+            });
             journal.history.push(record(at(start + 1), Some(token), outcome));
         }
         Self { plan, journal }
