@@ -20,6 +20,7 @@ import io.leasehold.support.Await;
 import io.leasehold.support.Child;
 import io.leasehold.support.Environment;
 import io.leasehold.support.RedisServer;
+import io.leasehold.support.Warnings;
 import io.leasehold.support.WithClients;
 import java.time.Duration;
 import java.time.Instant;
@@ -246,8 +247,9 @@ class ProviderTest extends WithClients {
             redis.kill();
             assertThatThrownBy(() -> provider.lock(forAnHour("other")))
                     .isInstanceOf(LockException.class).hasCauseInstanceOf(StoreException.class);
+            Warnings logged = new Warnings(name);
             lock.unlock();
-            assertThat(warnings).singleElement().asString().contains("cannot unlock");
+            assertThat(logged.all()).filteredOn(message -> message.contains("could not be released")).hasSize(1);
             assertThatThrownBy(() -> provider.lock(forAnHour(name))).hasCauseInstanceOf(StoreException.class);
         }
     }
