@@ -4,8 +4,14 @@ from api import expect, problem
 from support import until
 
 
+def add_to_list(cli, name):
+    """A job of another namespace joins the list once a reader names it."""
+    assert name in cli("jobs", name).stdout
+
+
 def test_a_job_of_another_namespace_is_refused_with_the_flag(serve, cli):
     cli("run", "purge", "--namespace", "app", "--overdue", "26h", "--keep-output", "1k", "-c", "echo purged")
+    add_to_list(cli, "app:purge")
     server = serve("--allow", "pause,trigger,output")
     for method, route, body in [
         ("PUT", "/v1/pauses/app:purge", {"for": "1h"}),
@@ -31,5 +37,6 @@ def test_a_colon_in_a_name_is_no_namespace(serve, cli):
 def test_a_pause_that_the_job_does_not_obey_silences_no_alert(serve, cli, webhook):
     assert cli("pause", "*", "--for", "1h").returncode == 0
     assert cli("run", "purge", "--namespace", "app", "--overdue", "26h", "--", "false").returncode == 1
+    add_to_list(cli, "app:purge")
     serve("--notify-url", webhook.url)
     assert webhook.next_event() == ("app:purge", "failed")
