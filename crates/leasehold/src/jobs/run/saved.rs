@@ -162,8 +162,8 @@ impl SavedAttempt {
 
     /// Finishes and records the restored run, whose holder has reported a failure only after its lease had ended.
     ///
-    /// It does nothing if the history has this run or a later one: the report is then a repeat, or would seem newer than the
-    /// next holder's success. Nor does it past the time limit, at which the attempt has ended already.
+    /// It does nothing if the history already says how this run or a later one has ended, also by a break. The report then adds
+    /// nothing, or would seem newer than the next holder's success. Nor does it past the time limit, which ends the attempt.
     pub async fn record_late_failure(
         &self,
         spec: RunSpec,
@@ -178,7 +178,9 @@ impl SavedAttempt {
         }
         let records = wait_for_records(client, spec.full_name(client)?, &mut |_| false).await?;
         let is_outdated = records.iter().any(|(_, record)| {
-            record.kind == RecordKind::Run && RecordText::of(record).token >= Some(runner.token.get())
+            let text = RecordText::of(record);
+            let tells_of_ending = record.kind == RecordKind::Run || text.is_event("broken");
+            tells_of_ending && text.token >= Some(runner.token.get())
         });
         if is_outdated {
             return Ok(());
