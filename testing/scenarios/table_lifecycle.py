@@ -64,7 +64,7 @@ ENDS_BY_ITSELF = 'on_lost = "ignore"'
 def work_that_fails_by_itself_is_recorded_as_failed_although_its_lease_has_expired(scene: Scene) -> object:
     scene.configure(ENDS_BY_ITSELF)
     scene.end_expired(scene.enter("job", period=PERIOD, ttl=SHORT), "fail")
-    return scene.history()
+    return until(scene.history)
 
 
 @row("done")
@@ -78,7 +78,7 @@ def a_success_keeps_its_start_marker_although_its_lease_has_expired(scene: Scene
 def work_that_is_stopped_for_an_expired_lease_is_recorded_as_lost(scene: Scene) -> object:
     """A server cannot stop the work of its client."""
     scene.end_expired(scene.enter("job", period=PERIOD, ttl=SHORT), "await_loss")
-    return scene.history()
+    return until(scene.history)
 
 
 # Limits and retries.
