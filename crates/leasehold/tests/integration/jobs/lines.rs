@@ -280,10 +280,11 @@ async fn a_start_corrects_the_origin_without_rewriting_the_definition() {
 #[tokio::test]
 async fn crontabs_that_agree_do_not_take_turns_at_the_definition() {
     let fleet = fleet().await;
+    // Two first loads at once would each claim the limit, which one later write settles.
+    fleet.load(LIMITED).await;
     let lines = [LIMITED, Line { crontab: Some("other"), origin: "other", ..LIMITED }];
     let compare = async {
-        // Both may have stored the definition as they started. The first run, at minute 5, removes one of the two.
-        fleet.pass(7 * MINUTE).await;
+        fleet.pass(5 * MINUTE).await;
         let key = fleet.key_of_definition().await;
         fleet.pass(2 * HOUR).await;
         assert_eq!(fleet.key_of_definition().await, key);
