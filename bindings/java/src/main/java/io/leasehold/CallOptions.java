@@ -9,9 +9,12 @@ record CallOptions(
         Remember remember,
         Duration ttl,
         String note,
+        boolean withoutDb,
+        boolean verbatim,
         String canonical,
         String function) {
-    static final CallOptions DEFAULTS = new CallOptions(null, null, new Remember.For(null), null, null, null, null);
+    static final CallOptions DEFAULTS =
+            new CallOptions(null, null, new Remember.For(null), null, null, false, false, null, null);
 
     /** How long a result is kept. */
     sealed interface Remember {
@@ -23,31 +26,41 @@ record CallOptions(
     }
 
     CallOptions withFingerprint(String value) {
-        return new CallOptions(value, waitFor, remember, ttl, note, canonical, function);
+        return new CallOptions(value, waitFor, remember, ttl, note, withoutDb, verbatim, canonical, function);
     }
 
     CallOptions withWait(Duration value) {
-        return new CallOptions(fingerprint, value, remember, ttl, note, canonical, function);
+        return new CallOptions(fingerprint, value, remember, ttl, note, withoutDb, verbatim, canonical, function);
     }
 
     CallOptions withRemember(Duration value) {
-        return new CallOptions(fingerprint, waitFor, new Remember.For(value), ttl, note, canonical, function);
+        return new CallOptions(
+                fingerprint, waitFor, new Remember.For(value), ttl, note, withoutDb, verbatim, canonical, function);
     }
 
     CallOptions withRememberForever() {
-        return new CallOptions(fingerprint, waitFor, new Remember.Forever(), ttl, note, canonical, function);
+        return new CallOptions(
+                fingerprint, waitFor, new Remember.Forever(), ttl, note, withoutDb, verbatim, canonical, function);
     }
 
     CallOptions withTtl(Duration value) {
-        return new CallOptions(fingerprint, waitFor, remember, value, note, canonical, function);
+        return new CallOptions(fingerprint, waitFor, remember, value, note, withoutDb, verbatim, canonical, function);
     }
 
     CallOptions withNote(String value) {
-        return new CallOptions(fingerprint, waitFor, remember, ttl, value, canonical, function);
+        return new CallOptions(fingerprint, waitFor, remember, ttl, value, withoutDb, verbatim, canonical, function);
+    }
+
+    CallOptions outsideTransactions() {
+        return new CallOptions(fingerprint, waitFor, remember, ttl, note, true, verbatim, canonical, function);
+    }
+
+    CallOptions withVerbatim() {
+        return new CallOptions(fingerprint, waitFor, remember, ttl, note, withoutDb, true, canonical, function);
     }
 
     CallOptions describedAs(String method, String content) {
-        return new CallOptions(fingerprint, waitFor, remember, ttl, note, content, method);
+        return new CallOptions(fingerprint, waitFor, remember, ttl, note, withoutDb, verbatim, content, method);
     }
 
     Request write(Request request) {

@@ -113,6 +113,26 @@ public final class IdempotentCall {
     }
 
     /**
+     * Says that the work is unrelated to the database transaction around it, because its effect is outside the
+     * database. The key stays done if that transaction rolls back. Without this option or {@link #in}, a call inside
+     * an open transaction throws {@link ConfigException} before its work.
+     *
+     * @return a copy with this option
+     */
+    public IdempotentCall withoutDb() {
+        return with(options.outsideTransactions());
+    }
+
+    /**
+     * Accepts the key although it looks wrong, as {@code "pay:null"} does.
+     *
+     * @return a copy with this option
+     */
+    public IdempotentCall verbatim() {
+        return with(options.withVerbatim());
+    }
+
+    /**
      * Does the work in a transaction that also stores its result. Set the other options first.
      *
      * @param dataSource lends a connection to PostgreSQL, MySQL, MariaDB or SQLite, for the work or to read its result

@@ -264,6 +264,26 @@ public final class Job {
     }
 
     /**
+     * Says that the work is unrelated to the database transaction around it, because its effect is outside the
+     * database. The job stays done if that transaction rolls back. Without this option or {@link #in}, a job with a
+     * period or a key throws {@link ConfigException} inside an open transaction, before its work.
+     *
+     * @return a copy with this option
+     */
+    public Job withoutDb() {
+        return new Job(spec.with(Option.WITHOUT_DB, true));
+    }
+
+    /**
+     * Accepts the key and the period although they look wrong, as the key {@code "import:null"} does.
+     *
+     * @return a copy with this option
+     */
+    public Job verbatim() {
+        return new Job(spec.with(Option.VERBATIM, true));
+    }
+
+    /**
      * Does the work in a transaction that also records it as done. Set the other options first.
      *
      * @param dataSource lends one connection to PostgreSQL, MySQL, MariaDB or SQLite, once the lease is held

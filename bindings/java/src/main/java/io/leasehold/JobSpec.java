@@ -13,7 +13,7 @@ record JobSpec(ClientHandle client, String name, Map<Option, Object> options) {
     enum Option {
         PERIOD, KEY, ZONE, ON_FAIL, AFTER, TOLERANCE, WAIT, AT_LEAST, AT_MOST, OVERDUE, REMEMBER, RESPECT_PAUSES,
         STANDBY, RETRIES, RETRY_DELAY, TTL, LOCK_AT_LEAST, NOTE, LISTED, CATCH_UP, SPRING_CRON, STOP_GRACE, DB,
-        SHEDLOCK;
+        SHEDLOCK, VERBATIM, WITHOUT_DB;
 
         String label() {
             return name().toLowerCase(Locale.ROOT).replace('_', ' ');
@@ -115,6 +115,8 @@ record JobSpec(ClientHandle client, String name, Map<Option, Object> options) {
         sent.putAll(options);
         // Java interrupts its own work.
         sent.remove(Option.STOP_GRACE);
+        // Only Java sees the transactions of a thread.
+        sent.remove(Option.WITHOUT_DB);
         request.text(name).number(sent.size());
         sent.forEach((option, value) -> {
             request.text(option.name());

@@ -152,6 +152,16 @@ public final class LeaseLock {
     }
 
     /**
+     * Says that the lock is unrelated to the database transaction around it, because it guards something outside the
+     * database. The transaction then does not keep the lease, limit the wait or refuse the lock.
+     *
+     * @return a copy with this option
+     */
+    public LeaseLock withoutDb() {
+        return with(options.outsideTransactions());
+    }
+
+    /**
      * Lets the caller go on without a lease if the store is unreachable. Set the other options first.
      *
      * @return a lock for work that is better done twice than not at all
@@ -408,6 +418,10 @@ public final class LeaseLock {
 
     boolean interruptsOnLoss() {
         return options.interruptOnLoss();
+    }
+
+    boolean isWithoutDb() {
+        return options.withoutDb();
     }
 
     boolean isExclusive() {

@@ -10,35 +10,40 @@ record LockOptions(
         String note,
         boolean fair,
         boolean interruptOnLoss,
-        boolean releaseInBackground) {
-    static final LockOptions DEFAULTS = new LockOptions(null, null, null, null, false, false, false);
+        boolean releaseInBackground,
+        boolean withoutDb) {
+    static final LockOptions DEFAULTS = new LockOptions(null, null, null, null, false, false, false, false);
 
     LockOptions withTtl(Duration value) {
-        return new LockOptions(value, maxHold, atLeast, note, fair, interruptOnLoss, releaseInBackground);
+        return new LockOptions(value, maxHold, atLeast, note, fair, interruptOnLoss, releaseInBackground, withoutDb);
     }
 
     LockOptions withMaxHold(Duration value) {
-        return new LockOptions(ttl, value, atLeast, note, fair, interruptOnLoss, releaseInBackground);
+        return new LockOptions(ttl, value, atLeast, note, fair, interruptOnLoss, releaseInBackground, withoutDb);
     }
 
     LockOptions withAtLeast(Duration value) {
-        return new LockOptions(ttl, maxHold, value, note, fair, interruptOnLoss, releaseInBackground);
+        return new LockOptions(ttl, maxHold, value, note, fair, interruptOnLoss, releaseInBackground, withoutDb);
     }
 
     LockOptions withNote(String value) {
-        return new LockOptions(ttl, maxHold, atLeast, value, fair, interruptOnLoss, releaseInBackground);
+        return new LockOptions(ttl, maxHold, atLeast, value, fair, interruptOnLoss, releaseInBackground, withoutDb);
     }
 
     LockOptions withFair() {
-        return new LockOptions(ttl, maxHold, atLeast, note, true, interruptOnLoss, releaseInBackground);
+        return new LockOptions(ttl, maxHold, atLeast, note, true, interruptOnLoss, releaseInBackground, withoutDb);
     }
 
     LockOptions withInterruptOnLoss() {
-        return new LockOptions(ttl, maxHold, atLeast, note, fair, true, releaseInBackground);
+        return new LockOptions(ttl, maxHold, atLeast, note, fair, true, releaseInBackground, withoutDb);
     }
 
     LockOptions withReleaseInBackground() {
-        return new LockOptions(ttl, maxHold, atLeast, note, fair, interruptOnLoss, true);
+        return new LockOptions(ttl, maxHold, atLeast, note, fair, interruptOnLoss, true, withoutDb);
+    }
+
+    LockOptions outsideTransactions() {
+        return new LockOptions(ttl, maxHold, atLeast, note, fair, interruptOnLoss, releaseInBackground, true);
     }
 
     Request write(Request request) {
