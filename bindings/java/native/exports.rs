@@ -9,7 +9,8 @@ use jni::objects::{JByteArray, JClass};
 use jni::sys::{JNI_VERSION_1_8, JavaVM, jint, jlong};
 use leasehold_native::operation::{self, Operation};
 use leasehold_native::{
-    call, client, db, election, idempotent, job, kept, lease, log, meter, mistakes, parse, password, schedule,
+    call, client, db, election, idempotent, job, kept, lease, log, meter, mistakes, parse, password,
+    schedule, sql,
 };
 
 use crate::{fence, sys};
@@ -110,6 +111,7 @@ export! {
     Java_io_leasehold_Native_awaitPhase => db::wait,
     Java_io_leasehold_Native_endTransaction => db::end,
     Java_io_leasehold_Native_databaseSql => db::sql,
+    Java_io_leasehold_Native_sqlEffects => sql::effects,
     Java_io_leasehold_Native_beginIdempotentIn => idempotent::begin_in,
     Java_io_leasehold_Native_continueLookup => idempotent::continue_lookup,
     Java_io_leasehold_Native_endLookup => idempotent::end_lookup,
