@@ -22,10 +22,9 @@ pub fn new(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     let options = Options { placeholders, is_joined: request.flag(), max_idle: request.duration() };
     let wait = request.duration();
     let is_again = request.flag();
-    let fingerprint = request.optional_text();
+    let fingerprint = idempotent::read_fingerprint(&mut request);
     let canonical = request.optional_text();
-    let again = is_again
-        .then(|| (fingerprint.as_deref().map(str::as_bytes), canonical.as_deref().map(str::as_bytes)));
+    let again = is_again.then(|| (fingerprint.as_deref(), canonical.as_deref().map(str::as_bytes)));
     let transaction = lease::read(lease, |held| match &held.owner {
         Some(Owner::Job(run)) => Transaction::of_job(run, dialect, options),
         Some(Owner::Call(run)) => Transaction::of_call(run, again, dialect, options),
@@ -76,6 +75,11 @@ pub fn new_forget(client: Handle, mut request: Request<'_>) -> Result<Reply> {
 pub fn keep(transaction: Handle, mut request: Request<'_>) -> Result<Reply> {
     get(transaction)?.keep(&lease::views(request.number())?);
     Ok(Reply::done())
+}
+
+/// Replies whether the open work could read data from before a lock without `db`.
+pub fn has_snapshot(transaction: Handle, _: Request<'_>) -> Result<Reply> {
+    Ok(Reply::done().flag(get(transaction)?.has_snapshot()))
 }
 
 /// Replies with how long the work that has this lease may wait for a connection. The request has a lock's own wait.
@@ -143,13 +147,15 @@ pub fn end(transaction: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().flag(TRANSACTIONS.remove(transaction).is_some_and(|it| it.is_clean())))
 }
 
-/// Replies with a dialect's `done_table`, its `fence_table`, its `restore_limits`, or its query for the `blockers` of a fence.
+/// Replies with a dialect's `done_table`, its `fence_table`, its `restore_limits`, or its query for the `isolation` level
+/// or for the `blockers` of a fence.
 pub fn sql(_: Handle, mut request: Request<'_>) -> Result<Reply> {
     let dialect = db::dialect(&request.text())?;
     let sql = match request.text().as_str() {
         "done_table" => db::done_table(dialect),
         "fence_table" => db::fence_table(dialect),
         "restore_limits" => &db::restore_limits(dialect).unwrap_or_default(),
+        "isolation" => &db::isolation_query(dialect).unwrap_or_default(),
         _ => db::blockers(dialect).unwrap_or_default(),
     };
     Ok(Reply::done().text(sql))

@@ -2,7 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use leasehold::bindings::idempotent::{Begun, Description, Lookup, Options, Remember, Replay, Run, Value};
+use leasehold::bindings::idempotent::{
+    ABSENT_FINGERPRINT, Begun, Description, Lookup, Options, Remember, Replay, Run, Value,
+};
 use leasehold::bindings::lock::Setting;
 use leasehold::{Lost, LostReason, Result};
 
@@ -26,11 +28,18 @@ fn read_remember(request: &mut Request<'_>) -> Option<Remember> {
     }
 }
 
+/// Reads whether the option was given, and its optional text.
+pub(crate) fn read_fingerprint(request: &mut Request<'_>) -> Option<Vec<u8>> {
+    let is_given = request.flag();
+    let content = request.optional_text().map_or_else(|| ABSENT_FINGERPRINT.to_vec(), String::into_bytes);
+    is_given.then_some(content)
+}
+
 /// Reads what the binding writes.
 pub(crate) fn read_description(request: &mut Request<'_>) -> Result<Description> {
     let key = request.text();
     let mut options = Options {
-        fingerprint: request.optional_text().map(String::into_bytes),
+        fingerprint: read_fingerprint(request),
         wait: request.duration(),
         remember: read_remember(request),
         lock: request.duration().map(Setting::Ttl).into_iter().collect(),

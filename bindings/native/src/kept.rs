@@ -88,14 +88,13 @@ pub fn enter(kept: Handle, mut request: Request<'_>) -> Result<Reply> {
 }
 
 /// Takes a request as `enter` does. Replies with the limit of an acquire that does not enter, and then with what a block must
-/// do that is waiting in the store: `go_on`, `limit` or `enter_again`.
+/// do that is waiting in the store: `go_on` or `enter_again`.
 pub fn wait_limit(kept: Handle, mut request: Request<'_>) -> Result<Reply> {
     let block = read_request(&mut request);
     Ok(with(kept, |kept| {
         let limit = kept.wait_limit(&block.around, block.wait, block.ttl);
         Reply::done().duration(limit).text(match kept.review(&block) {
             Review::GoOn => "go_on",
-            Review::Limit(_) => "limit",
             Review::EnterAgain => "enter_again",
         })
     })?)

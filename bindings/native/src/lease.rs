@@ -166,6 +166,12 @@ pub fn ensure(lease: Handle, mut request: Request<'_>) -> Result<Reply> {
     call::start(async move { leases::ensure(&held, validity).await.map(|()| Reply::done()) })
 }
 
+/// Starts a call that asks the store about the leases before a commit, and fails if one is lost.
+pub fn confirm(lease: Handle, _: Request<'_>) -> Result<Reply> {
+    let held = views(lease)?;
+    call::start(async move { leases::confirm(&held).await.map(|()| Reply::done()) })
+}
+
 /// Starts a call that renews the leases now.
 pub fn renew(lease: Handle, _: Request<'_>) -> Result<Reply> {
     let held = views(lease)?;

@@ -9,8 +9,9 @@ use crate::worker::Handle;
 /// Reads a dialect and SQL. Replies with how the SQL begins or ends a transaction (`begin`, `commit`, `rollback`, `other`, or
 /// an empty text if it does neither), and with whether it writes.
 ///
-/// With the handle of a transaction, it also reads whether the SQL runs in that. The reply ends with the name of a table that it
-/// writes there after the work has read it on another connection, or with an empty text.
+/// With the handle of a transaction, it also reads whether the SQL runs in that. The reply goes on with the name of a table that it
+/// writes there after the work has read it on another connection, or with an empty text. After that comes whether MySQL
+/// commits at it.
 pub fn effects(transaction: Handle, mut request: Request<'_>) -> Result<Reply> {
     let dialect = db::dialect(&request.text())?;
     let sql = request.text();
@@ -23,7 +24,11 @@ pub fn effects(transaction: Handle, mut request: Request<'_>) -> Result<Reply> {
         Some(Control::Other) => "other",
         None => "",
     };
-    Ok(Reply::done().text(control).flag(effects.writes()).text(&table.unwrap_or_default()))
+    Ok(Reply::done()
+        .text(control)
+        .flag(effects.writes())
+        .text(&table.unwrap_or_default())
+        .flag(effects.commits_implicitly()))
 }
 
 /// Reads the number of a savepoint. Replies with the statements that stand in for `BEGIN`, `COMMIT` and `ROLLBACK`.

@@ -2,10 +2,9 @@
 
 use std::cell::RefCell;
 use std::fmt;
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, LazyLock};
 
 use leasehold::bindings::mistakes::Warned;
-use leasehold::bindings::mistakes::keys::RecentKeys;
 
 use crate::queue::Queue;
 
@@ -24,19 +23,13 @@ pub struct Worker {
     pub(crate) woken: Queue<Handle>,
     /// Each thread of Node.js has its own logger, so each gets its own warnings.
     pub(crate) warned: Box<Warned>,
-    pub(crate) recent_keys: Mutex<RecentKeys>,
     notify: Box<dyn Fn() + Send + Sync>,
 }
 
 impl Worker {
     /// Creates a worker. Any thread calls `notify` when its first handle is woken, so that must not block.
     pub fn new(notify: impl Fn() + Send + Sync + 'static) -> Arc<Self> {
-        Arc::new(Self {
-            woken: Queue::new(usize::MAX),
-            warned: Box::default(),
-            recent_keys: Mutex::default(),
-            notify: Box::new(notify),
-        })
+        Arc::new(Self { woken: Queue::new(usize::MAX), warned: Box::default(), notify: Box::new(notify) })
     }
 
     /// Returns the worker of the running operation. Outside [`enter`](Self::enter), that is the whole process.

@@ -84,6 +84,7 @@ const OPERATIONS: &[(&str, Operation)] = &[
     ("newLookupTransaction", db::new_lookup),
     ("newForget", db::new_forget),
     ("keepLease", db::keep),
+    ("hasSnapshot", db::has_snapshot),
     ("connectionWait", db::connection_wait),
     ("refuseConnection", db::refuse_connection),
     ("newKeptLocks", kept::new),
@@ -105,7 +106,6 @@ const OPERATIONS: &[(&str, Operation)] = &[
     ("report", mistakes::report),
     ("checkKey", mistakes::check_key),
     ("checkFingerprint", mistakes::check_fingerprint),
-    ("forgetKey", mistakes::forget_key),
 ];
 
 /// Returns the version, which must be that of the TypeScript.

@@ -179,7 +179,8 @@ export class IdempotentCall {
 
   /** Writes what `idempotent::read_description` reads. */
   #describe(): Request {
-    const request = new Request().text(this.#key).text(this.#fingerprint?.value).duration(this.#wait);
+    const request = new Request().text(this.#key);
+    request.flag(this.#fingerprint?.value !== undefined).text(this.#fingerprint?.value).duration(this.#wait);
     if (this.#remember === "forever") {
       request.text("FOREVER");
     } else {

@@ -66,7 +66,7 @@ function send({ mistake, place, details }: Finding, moment: "before" | "during" 
     request.text(name).text(value);
   }
   const transactions = currentWork()?.openTransactions() ?? [];
-  request.text(wouldRepeat ? "after" : moment).flag(isStrict).number(transactions.length);
+  request.text(moment).flag(isStrict).flag(wouldRepeat).number(transactions.length);
   transactions.forEach((transaction) => request.number(transaction));
   const text = invoke("report", NO_HANDLE, request).text();
   if (text !== "") {

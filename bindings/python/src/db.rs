@@ -24,6 +24,7 @@ pub(crate) fn add_constants(module: &Bound<'_, PyModule>) -> PyResult<()> {
     let blockers = DIALECTS.iter().filter_map(|(name, dialect)| Some((*name, db::blockers(*dialect)?)));
     module.add("DONE_SQL", BTreeMap::from(tables))?;
     module.add("BLOCKERS_SQL", blockers.collect::<BTreeMap<_, _>>())?;
+    module.add("ISOLATION_SQL", db::isolation_query(Dialect::MySql))?;
     module.add("PROCESS_SQL", db::POSTGRES_PROCESS)?;
     module.add("DATABASE_CODE", Code::DATABASE.to_string())
 }
@@ -159,6 +160,18 @@ impl Transaction {
     /// Returns a table that a statement of this transaction writes, if the work has read it on another connection.
     fn note_statement(&self, py: Python<'_>, sql: &Bound<'_, PyString>, is_own: bool) -> Option<String> {
         self.get(py).ok()?.note_statement(&sql.to_string_lossy(), is_own)
+    }
+
+    /// Takes the schema that an ORM maps the work's tables to.
+    fn set_schema(&self, py: Python<'_>, name: String) {
+        if let Ok(transaction) = self.get(py) {
+            transaction.set_schema(name);
+        }
+    }
+
+    #[getter]
+    fn has_snapshot(&self, py: Python<'_>) -> bool {
+        self.get(py).is_ok_and(|transaction| transaction.has_snapshot())
     }
 
     /// The result is the next step.

@@ -54,6 +54,11 @@ impl Effects {
         self.0.commits()
     }
 
+    #[getter]
+    fn commits_implicitly(&self) -> bool {
+        self.0.commits_implicitly()
+    }
+
     /// Each name comes with whether the statement rolls back to that savepoint, or else sets it.
     #[getter]
     fn savepoints(&self) -> Vec<(&str, bool)> {

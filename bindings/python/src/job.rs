@@ -20,7 +20,7 @@ use crate::lease::Lease;
 use crate::process::Owned;
 
 /// The options of `Client.job`.
-const OPTION_NAMES: &str = "period key tz tolerance wait at_least at_most overdue on_fail after remember ttl note standby retries retry_delay db";
+const OPTION_NAMES: &str = "period key tz tolerance wait at_least at_most overdue on_fail after remember ttl note standby retries retry_delay db verbatim";
 
 /// A keyword argument that is not `None`.
 struct Argument<'a, 'py> {

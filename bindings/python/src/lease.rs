@@ -158,6 +158,12 @@ impl Lease {
         Ok(Call::new(async move { leases::ensure(&held?, validity).await }))
     }
 
+    /// Returns a call that asks the store about the leases before a commit, and fails if one is lost.
+    fn confirm(&self, py: Python<'_>) -> Call {
+        let held = self.views(py);
+        Call::new(async move { leases::confirm(&held?).await })
+    }
+
     /// Prepares a transaction behind the fence of each lock.
     fn transaction(
         &self,

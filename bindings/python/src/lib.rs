@@ -55,7 +55,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<kept::TakeTurns>()?;
     module.add_class::<lease::Lease>()?;
     module.add_class::<lock::Lock>()?;
-    module.add_class::<mistakes::RecentKeys>()?;
+    module.add_class::<mistakes::Declarations>()?;
     module.add_class::<notifier::Caller>()?;
     module.add_class::<notifier::Notifier>()?;
     module.add_class::<schedule::Schedule>()?;
@@ -68,12 +68,14 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(idempotent::is_forever, module)?)?;
     module.add_function(wrap_pyfunction!(log::start_logging, module)?)?;
     module.add_function(wrap_pyfunction!(log::take_log_records, module)?)?;
+    module.add_function(wrap_pyfunction!(mistakes::check_key, module)?)?;
     module.add_function(wrap_pyfunction!(mistakes::forget_warnings, module)?)?;
     module.add_function(wrap_pyfunction!(mistakes::report, module)?)?;
     module.add_function(wrap_pyfunction!(process::epoch, module)?)?;
     module.add_function(wrap_pyfunction!(process::flush_before_exit, module)?)?;
     module.add_function(wrap_pyfunction!(process::keep_leases, module)?)?;
     db::add_constants(module)?;
+    module.add("ABSENT_FINGERPRINT", leasehold::bindings::idempotent::ABSENT_FINGERPRINT)?;
     module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
     module.add("STALE_TOKEN_CODE", leasehold::Code::STALE_TOKEN.to_string())?;
     let mut fences = std::collections::BTreeMap::new();

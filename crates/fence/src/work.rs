@@ -42,7 +42,9 @@ pub use self::limits::{Limits, restore_limits};
 pub use self::lookup::{OwnTable, RowAccess, probe};
 pub use self::plan::{Holder, Plan};
 pub use self::schema::Schema;
-pub use self::sql::{POSTGRES_PROCESS, Placeholders, blockers, done_table, fence_table, show_token};
+pub use self::sql::{
+    POSTGRES_PROCESS, Placeholders, blockers, done_table, fence_table, isolation_query, show_token,
+};
 pub use self::sweep::sweep;
 pub use self::tables::ReadsElsewhere;
 pub use self::transaction::{Closed, Opened, Transaction};

@@ -41,8 +41,7 @@ use crate::engine::shared::paths::Paths;
 use crate::engine::shared::waiter::Waiter;
 use crate::engine::state::LeaseInner;
 use crate::engine::{Command, Engine, Handle, thread};
-use crate::mistakes::tenants::Tenants;
-use crate::mistakes::{Mistake, Situation, Warned};
+use crate::mistakes::{Mistake, Situation};
 use crate::store::open::Opened;
 use crate::telemetry::event::Event;
 
@@ -104,9 +103,6 @@ pub(crate) struct Client {
     pub(crate) schedulers: Schedulers,
     /// Whether it has left a lease of its own in the store on purpose, without renewing it.
     pub(crate) has_kept_lease: AtomicBool,
-    /// The mistakes that get one warning for each client.
-    pub(crate) warned: Warned<1>,
-    pub(crate) tenants: Tenants,
     process: Process,
 }
 
@@ -132,8 +128,6 @@ impl Client {
             ending_runs: Mutex::default(),
             schedulers: Schedulers::default(),
             has_kept_lease: AtomicBool::new(false),
-            warned: Warned::new(),
-            tenants: Tenants::default(),
             process: Process::this(),
         })
     }
@@ -193,7 +187,7 @@ impl Client {
         self.handle()?;
         if let Some(prefix) = &self.key_prefix {
             let mut names = waiter.request.locks.iter().map(|options| &options.name);
-            names.try_for_each(|name| prefix.check(name, self.shared.is_strict))?;
+            names.try_for_each(|name| prefix.check(name))?;
         }
         let waiter = self.shared.queues.join(waiter)?.and_then(|waiter| self.acquire_direct(waiter));
         waiter.map_or(Ok(()), |waiter| self.send(Command::Acquire(waiter)))

@@ -17,11 +17,13 @@ mod upgrade;
 
 use std::fmt;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::{join_all, select};
+use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{ConfigError, LockName, Lost, LostReason, ReleaseMode, Result, Token, fault};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -38,6 +40,7 @@ use crate::lease::marked::EarlyEnd;
 use crate::lease::refcount::{End, ScopeRef};
 use crate::lease::sharing::Announcement;
 use crate::lease::ticket::LeaseTicket;
+use crate::mistakes::Mistake;
 
 /// A held lock. The lease is renewed in the background and reports when it is lost. It is released by
 /// [`release`](Lease::release) or on drop.
@@ -88,6 +91,8 @@ struct Extras {
     early_end: Option<EarlyEnd>,
     /// Set if a transaction owns the lease, and has only lent it.
     loan: Option<Loan>,
+    /// How the borrowers have asked for the lock to end. A transaction's lease shares it with those that it lends.
+    asked_end: Option<Arc<Mutex<End>>>,
 }
 
 struct Loan {
@@ -97,8 +102,27 @@ struct Loan {
 
 impl Extras {
     fn new(span: Span) -> Box<Self> {
-        Box::new(Self { scope_ref: None, span, announcement: None, early_end: None, loan: None })
+        Box::new(Self {
+            scope_ref: None,
+            span,
+            announcement: None,
+            early_end: None,
+            loan: None,
+            asked_end: None,
+        })
     }
+}
+
+/// Like [`check_all`], but first asks the store, which alone knows of a break. It waits only briefly for the answer, because
+/// a valid lease needs none.
+pub(crate) async fn confirm_all(leases: &[Lease]) -> Result<(), Lost> {
+    const MAX_WAIT: Duration = Duration::from_secs(1);
+    check_all(leases)?;
+    let Some(shortest) = leases.iter().min_by_key(|lease| lease.remaining()) else { return Ok(()) };
+    let renewals = Box::pin(join_all(leases.iter().map(Lease::renew_now)));
+    let limit = Box::pin(shortest.client.sleep(MAX_WAIT.min(shortest.remaining() / 2)));
+    select(renewals, limit).await;
+    check_all(leases)
 }
 
 /// Fails if any of these leases is lost.
@@ -138,15 +162,31 @@ impl Lease {
         scope_ref.is_some_and(|scope_ref| scope_ref.is_shared(&self.shared))
     }
 
+    /// Makes its release follow what its borrowers have asked for, such as a cooldown.
+    pub(crate) fn for_lending(mut self) -> Self {
+        self.extras().asked_end = Some(Arc::new(Mutex::new(End::Release(ReleaseMode::Open))));
+        self
+    }
+
     /// Returns a handle whose release only ends its `turn`.
     pub(crate) fn lend(&self, turn: Arc<dyn Send + Sync>) -> Self {
         let mut lent = self.view();
         lent.extras().loan = Some(Loan { _turn: turn });
+        lent.extras().asked_end = self.extras.as_ref().and_then(|extras| extras.asked_end.clone());
         lent
     }
 
     pub(crate) fn is_lent(&self) -> bool {
         self.extras.as_ref().is_some_and(|extras| extras.loan.is_some())
+    }
+
+    /// Fails if a transaction keeps the lease, because `action` would let another holder in before the commit.
+    fn check_not_lent(&self, action: &str) -> Result<(), ConfigError> {
+        if !self.is_lent() {
+            return Ok(());
+        }
+        let advice = format!("to {action} it, take it outside the work, or add without_db()");
+        Err(Mistake::ReleasedBeforeCommit.refusal(&[("name", self.name().as_str()), ("advice", &advice)]))
     }
 
     fn take_scope_ref(&mut self) -> Option<ScopeRef> {
@@ -181,7 +221,12 @@ impl Lease {
     }
 
     /// Decrements the scope's reference count. Returns how to end the lock if this was its last lease.
-    fn leave(&mut self, end: End) -> Option<End> {
+    fn leave(&mut self, mut end: End) -> Option<End> {
+        if let Some(asked) = self.extras.as_ref().and_then(|extras| extras.asked_end.as_ref()) {
+            let mut asked = asked.lock().ignore_poison();
+            end = asked.clone().and(end);
+            asked.clone_from(&end);
+        }
         if self.is_lent() {
             return None;
         }

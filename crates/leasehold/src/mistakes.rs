@@ -1,19 +1,19 @@
-//! Mistakes that leave a program valid, but probably wrong. Each gets a warning, or an error if the client is strict.
+//! Mistakes that leave a program valid, but probably wrong. Each is refused before the harm, or gets a warning,
+//! which is an error if the client is strict.
 //!
 //! Each language notices a mistake, and logs or raises what it is given. The texts and all decisions are here.
 
 mod catalogue;
 pub mod keys;
-mod strict;
-pub(crate) mod tenants;
+mod refusal;
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use leasehold_core::ConfigError;
 
-pub use self::catalogue::Mistake;
-pub use self::strict::{CommitVeto, Moment, Situation};
+pub use self::catalogue::{Mistake, Outcome};
+pub use self::refusal::{CommitVeto, Moment, Situation};
 
 const SLOTS_PER_BUCKET: usize = 8;
 const FREE_SLOT: u64 = 0;
@@ -64,7 +64,7 @@ impl<const BUCKETS: usize> Default for Warned<BUCKETS> {
 impl Place<'_> {
     /// Records a mistake at this place, and returns whether it is new.
     fn record(self, mistake: Mistake) -> bool {
-        let entry = hash((mistake.code().number(), self.identity)).max(FREE_SLOT + 1);
+        let entry = hash((mistake.name(), self.identity)).max(FREE_SLOT + 1);
         let [low, high, victim, ..] = entry.to_le_bytes();
         let bucket = &self.buckets[usize::from(u16::from_le_bytes([low, high])) % self.buckets.len()];
         for slot in bucket {
@@ -95,9 +95,7 @@ impl Mistake {
     /// `details` are pairs of a name and a value. Every warning of a mistake, in any language, comes from here.
     #[must_use]
     pub fn warning(self, place: Option<Place<'_>>, details: &[(&str, &str)]) -> Option<String> {
-        // A context is usually right, so these would warn of harmless code.
-        let is_silent = matches!(self, Self::InferredJoin | Self::InferredScope);
-        if is_silent || place.is_some_and(|place| !place.record(self)) {
+        if place.is_some_and(|place| !place.record(self)) {
             return None;
         }
         Some(self.text(details))

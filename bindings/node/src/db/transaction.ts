@@ -72,7 +72,7 @@ interface Created {
 /** Creates the engine's transaction, and tells it of the work around it, whose commit its mistakes also stop. */
 function newTransaction<T>(grant: Grant, use: Use, isJoined: boolean, { again }: Plan<T>): Created {
   const request = describeDriver(use.pool).flag(isJoined).duration(use.maxIdle).duration(use.wait);
-  request.flag(again !== undefined).text(again?.fingerprint);
+  request.flag(again !== undefined).flag(again?.fingerprint !== undefined).text(again?.fingerprint);
   const created = invoke("newTransaction", grant.handle, request.text(undefined));
   const handle = created.number();
   const around = currentWork()?.openTransactions() ?? [];

@@ -58,10 +58,9 @@ def report(mistake: str, moment: Moment, place: str | None, /, *, is_strict: boo
     knows its own client, so `is_strict` matters only before the work.
     """
     running = _still_running()
-    if running and running[-1].transaction is None:
-        moment = "after"
+    is_in_plain_work = bool(running) and running[-1].transaction is None
     transactions = [work.transaction for work in running if work.transaction is not None]
-    if text := _native.report(mistake, place, details, moment, is_strict, transactions):
+    if text := _native.report(mistake, place, details, moment, is_strict, is_in_plain_work, transactions):
         logger.warning("%s", text)
 
 

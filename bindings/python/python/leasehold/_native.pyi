@@ -80,6 +80,7 @@ def report(
     details: dict[str, str],
     moment: str,
     strict: bool,
+    is_in_plain_work: bool,
     transactions: Sequence[Transaction],
 ) -> str | None: ...
 def forget_warnings() -> None: ...

@@ -10,6 +10,7 @@ use super::fate::{Fate, Writer, writer_of_row};
 use super::limits::{Limits, MYSQL_HAS_OWN_WAIT};
 use super::schema::{MYSQL_DATABASE, POSTGRES_SCHEMA, Schema};
 use super::session::{Cells, Outcome, Session};
+use super::sql::{MYSQL_ISOLATION, MYSQL_SNAPSHOT_LEVEL};
 
 const INSERT: &str = "INSERT INTO leasehold_done (name, slot, run, result, expires_ms)";
 const CLAIMED: &str = "{text}, {text}, {text}, NULL, {now} + {number}";
@@ -98,6 +99,8 @@ pub(super) struct Claimed {
     pub(super) writer: Option<Writer>,
     /// Whether a session of MySQL is known to wait for locks as long as it would without our limits.
     pub(super) has_own_wait: bool,
+    /// Whether a session of MySQL reads from one snapshot.
+    pub(super) has_snapshot: bool,
     /// SQLite has none.
     pub(super) schema: Option<Schema>,
 }
@@ -164,20 +167,28 @@ impl RowKey {
         let count = session.change(&claim, &[&self.name, &self.slot, run, &self.keep_ms()]).await?;
         if fault!("db_trusts_row_count") && count == 1 {
             let writer = self.take(session, claimant, limits).await?;
-            return Ok(Claimed { found: Found::Own, writer, has_own_wait: false, schema: None });
+            return Ok(Claimed {
+                found: Found::Own,
+                writer,
+                has_own_wait: false,
+                has_snapshot: false,
+                schema: None,
+            });
         }
-        let (own_wait, database) = match session.dialect() {
-            Dialect::MySql => (MYSQL_HAS_OWN_WAIT, MYSQL_DATABASE),
-            Dialect::Postgres | Dialect::Sqlite => ("'0'", "''"),
+        let (own_wait, database, isolation) = match session.dialect() {
+            Dialect::MySql => (MYSQL_HAS_OWN_WAIT, MYSQL_DATABASE, MYSQL_ISOLATION),
+            Dialect::Postgres | Dialect::Sqlite => ("'0'", "''", "''"),
         };
         let lock = read_lock(session.dialect());
-        let read =
-            format!("SELECT {COLUMNS}, {own_wait} AS own_wait, {database} AS selected {FROM_ROW}{lock}");
+        let read = format!(
+            "SELECT {COLUMNS}, {own_wait} AS own_wait, {database} AS selected, {isolation} AS isolated {FROM_ROW}{lock}"
+        );
         let mut cells = session.rows(&read, &[&self.name, &self.slot]).await?.pop().unwrap_or_default();
+        let has_snapshot = cells.pop().flatten().as_deref() == Some(MYSQL_SNAPSHOT_LEVEL);
         let schema = cells.pop().flatten().filter(|name| !name.is_empty()).map(Schema::of_mysql);
         let has_own_wait = cells.pop().flatten().as_deref() == Some("1");
         let found = Record::of_cells(cells).map_or(Found::Free, |record| self.meaning(record, run));
-        Ok(Claimed { found, writer: None, has_own_wait, schema })
+        Ok(Claimed { found, writer: None, has_own_wait, has_snapshot, schema })
     }
 
     async fn claim_on_postgres<D: Database>(
@@ -204,7 +215,7 @@ impl RowKey {
             _ if claimed.writer.is_some() => Found::Own,
             _ => Found::Free,
         };
-        Ok(Claimed { found, writer: claimed.writer, has_own_wait: false, schema })
+        Ok(Claimed { found, writer: claimed.writer, has_own_wait: false, has_snapshot: false, schema })
     }
 
     fn meaning(&self, record: Record, own: &str) -> Found {

@@ -82,7 +82,10 @@ impl InnerTransaction {
 
 /// What the statements in a text do.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Effects(Vec<Effect>);
+pub struct Effects {
+    each: Vec<Effect>,
+    commits_implicitly: bool,
+}
 
 impl Effects {
     /// Reads any text, in a time that is linear in its length.
@@ -92,48 +95,63 @@ impl Effects {
         let may_have_several = sql.contains(';');
         let mut tokens = Tokens::new(sql, dialect);
         let mut effects = Vec::new();
-        let mut is_after_routine = false;
+        let mut commits_implicitly = false;
+        let mut body = Body::None;
         while let Some(first) = tokens.find(|token| !matches!(token, Token::Sign(b';' | b'('))) {
+            if dialect == Dialect::MySql && body != Body::ToEndOfText {
+                commits_implicitly |= is_committed_by_mysql(first, tokens.clone());
+            }
             let mut rest = tokens.by_ref().take_while(|token| *token != Token::Sign(b';')).fuse();
-            match read_statement(first, &mut rest) {
-                Statement::Routine => {
-                    is_after_routine = true;
+            match (read_statement(first, &mut rest, dialect), body) {
+                (Statement::Simple(effect), Body::None) => effects.push(effect),
+                (Statement::Routine(opened), Body::None) => {
+                    body = opened;
                     effects.push(Effect::Unknown);
                 }
-                Statement::Simple(effect) if is_after_routine && effect != Effect::Write => {}
-                Statement::Simple(effect) => effects.push(effect),
+                (_, Body::ToEnd) if first.is(&["end"]) => body = Body::None,
+                (Statement::Simple(Effect::Write), _) => effects.push(Effect::Write),
+                (Statement::Simple(effect), Body::Running) if !first.is(&["begin", "end"]) => {
+                    effects.push(effect)
+                }
+                _ => {}
             }
             if !may_have_several {
                 break;
             }
             rest.for_each(drop);
         }
-        Self(effects)
+        Self { each: effects, commits_implicitly }
+    }
+
+    /// Returns whether MySQL commits the open transaction at a statement that does not say so, such as `TRUNCATE`.
+    #[must_use]
+    pub fn commits_implicitly(&self) -> bool {
+        self.commits_implicitly
     }
 
     /// Returns whether a statement certainly changes rows.
     #[must_use]
     pub fn writes(&self) -> bool {
-        self.0.contains(&Effect::Write)
+        self.each.contains(&Effect::Write)
     }
 
     /// Returns whether a transaction that has run only this SQL has nothing to commit, and holds no lock or savepoint.
     #[must_use]
     pub fn leaves_nothing(&self) -> bool {
         use Effect::{Read, Setting, TransactionSetting, Use};
-        self.0.iter().all(|effect| matches!(effect, Read | Setting | TransactionSetting | Use))
+        self.each.iter().all(|effect| matches!(effect, Read | Setting | TransactionSetting | Use))
     }
 
     /// Returns whether every statement is a query that neither writes nor locks rows in order to change them.
     #[must_use]
     pub fn only_reads(&self) -> bool {
-        self.0.iter().all(|effect| matches!(effect, Effect::Read | Effect::SharedLock))
+        self.each.iter().all(|effect| matches!(effect, Effect::Read | Effect::SharedLock))
     }
 
     /// Returns whether a statement sets the isolation level or the access mode of one transaction.
     #[must_use]
     pub fn sets_transaction(&self) -> bool {
-        self.0.contains(&Effect::TransactionSetting)
+        self.each.contains(&Effect::TransactionSetting)
     }
 
     /// Returns whether a fence may run just before this SQL. A fence would make `SET TRANSACTION` fail, for example, and would
@@ -141,7 +159,7 @@ impl Effects {
     #[must_use]
     pub fn may_follow_fence(&self) -> bool {
         !matches!(
-            self.0.first(),
+            self.each.first(),
             Some(
                 Effect::Setting
                     | Effect::TransactionSetting
@@ -156,7 +174,7 @@ impl Effects {
     /// Returns whether a statement is a `COMMIT`, in any form.
     #[must_use]
     pub fn commits(&self) -> bool {
-        self.0.iter().any(|effect| matches!(effect, Effect::Commit { .. }))
+        self.each.iter().any(|effect| matches!(effect, Effect::Commit { .. }))
     }
 
     /// Returns how the SQL begins or ends a transaction, if it does.
@@ -165,7 +183,7 @@ impl Effects {
         use Effect::{Begin, Commit, PrepareTransaction, Rollback};
         let is_control =
             |it: &Effect| matches!(it, Begin { .. } | Commit { .. } | Rollback { .. } | PrepareTransaction);
-        match self.0.as_slice() {
+        match self.each.as_slice() {
             [Begin { is_plain: true }] => Some(Control::Begin),
             [Commit { is_plain: true }] => Some(Control::Commit),
             [Rollback { is_plain: true }] => Some(Control::Rollback),
@@ -176,7 +194,7 @@ impl Effects {
 
     /// Returns the savepoints that the statements set or roll back to, in their order.
     pub fn savepoints(&self) -> impl Iterator<Item = &SavepointUse> {
-        self.0.iter().filter_map(|effect| match effect {
+        self.each.iter().filter_map(|effect| match effect {
             Effect::Savepoint(savepoint) => Some(savepoint),
             _ => None,
         })
@@ -185,12 +203,56 @@ impl Effects {
 
 enum Statement {
     Simple(Effect),
-    /// The body of a routine has semicolons, and its own `BEGIN` and `END`. So only writes count in the rest of the text.
-    Routine,
+    Routine(Body),
+}
+
+/// The body of a routine, which has semicolons, and its own `BEGIN` and `END`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Body {
+    /// No body is open. One in quotes is a single token.
+    None,
+    /// It is only stored, and ends with the first statement that is an `END`.
+    ToEnd,
+    /// It is only stored, and its blocks can be nested. MySQL has committed at its `CREATE`, so its end does not matter.
+    ToEndOfText,
+    /// It runs at once. Only its `BEGIN` and `END` mean something else.
+    Running,
+}
+
+/// Reads the rest of a statement that creates a routine, and returns the body that it leaves open.
+fn read_routine<'a>(rest: &mut impl Iterator<Item = Token<'a>>, dialect: Dialect) -> Body {
+    let opening = match dialect {
+        Dialect::MySql => return Body::ToEndOfText,
+        Dialect::Postgres => "atomic",
+        Dialect::Sqlite => "begin",
+    };
+    let mut previous = None;
+    while let Some(token) = rest.next() {
+        if token.is(&[opening]) && (dialect == Dialect::Sqlite || is(previous, &["begin"])) {
+            return if is(rest.next(), &["end"]) { Body::None } else { Body::ToEnd };
+        }
+        previous = Some(token);
+    }
+    Body::None
+}
+
+/// Follows the list of "Statements That Cause an Implicit Commit" in MySQL's manual. `BEGIN` is a [`Control`].
+fn is_committed_by_mysql<'a>(first: Token<'a>, mut rest: impl Iterator<Item = Token<'a>>) -> bool {
+    if first.is(&["create", "drop"]) {
+        return !is(rest.find(|token| !token.is(&["or", "replace"])), &["temporary", "prepare"]);
+    }
+    if first.is(&["analyze", "check", "optimize", "repair", "lock"]) {
+        return is(rest.find(|token| !token.is(&["no_write_to_binlog", "local"])), &["table", "tables"]);
+    }
+    first.is(&["alter", "rename", "truncate", "grant", "revoke", "flush", "install", "uninstall"])
 }
 
 /// Reads as much of a statement as decides what it does.
-fn read_statement<'a>(first: Token<'a>, rest: &mut impl Iterator<Item = Token<'a>>) -> Statement {
+fn read_statement<'a>(
+    first: Token<'a>,
+    rest: &mut impl Iterator<Item = Token<'a>>,
+    dialect: Dialect,
+) -> Statement {
     const ROUTINES: &[&str] = &["function", "procedure", "trigger", "event"];
     let Token::Word(word) = first else { return Statement::Simple(Effect::Unknown) };
     Statement::Simple(match word.to_ascii_lowercase().as_str() {
@@ -209,7 +271,7 @@ fn read_statement<'a>(first: Token<'a>, rest: &mut impl Iterator<Item = Token<'a
         "use" => Effect::Use,
         "begin" => match first_option(rest) {
             // MariaDB's `BEGIN NOT ATOMIC`.
-            option if is(option, &["not"]) => return Statement::Routine,
+            option if is(option, &["not"]) => return Statement::Routine(Body::Running),
             option => Effect::Begin { is_plain: option.is_none() },
         },
         "start" if is(rest.next(), &["transaction"]) => Effect::Begin { is_plain: rest.next().is_none() },
@@ -229,7 +291,7 @@ fn read_statement<'a>(first: Token<'a>, rest: &mut impl Iterator<Item = Token<'a
         "release" => Effect::ReleaseSavepoint,
         // The first of these words says what is created: `CREATE TABLE event` is no routine.
         "create" if is(rest.find(|it| it.is(ROUTINES) || it.is(&["table", "index", "view"])), ROUTINES) => {
-            return Statement::Routine;
+            return Statement::Routine(read_routine(rest, dialect));
         }
         _ => Effect::Unknown,
     })

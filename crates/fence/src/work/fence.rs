@@ -6,6 +6,7 @@ use super::database::{Database, Dialect};
 use super::fate::{WRITER, Writer};
 use super::limits::Limits;
 use super::session::{Outcome, Session};
+use super::sql::{MYSQL_ISOLATION, MYSQL_SNAPSHOT_LEVEL};
 use crate::{mysql, postgres, sqlite};
 
 const READ: &str = "SELECT CAST(token AS {TEXT}) FROM leasehold_fence WHERE resource = {text}";
@@ -21,16 +22,24 @@ pub struct Fence {
     pub token: Token,
 }
 
+/// What [`Fence::pass`] has learnt.
+pub(super) struct Passed {
+    pub(super) writer: Option<Writer>,
+    /// Whether a session of MySQL reads from one snapshot.
+    pub(super) has_snapshot: bool,
+}
+
 impl Fence {
     /// Records the token, and fails if a higher one is recorded. Other holders then wait until the transaction ends.
     pub(super) async fn pass<D: Database>(
         &self,
         session: &mut Session<'_, D>,
         limits: Limits,
-    ) -> Outcome<Option<Writer>, D> {
+    ) -> Outcome<Passed, D> {
         let resource = self.resource.as_str();
         let token = self.token.get().to_string();
         let mut writer = None;
+        let mut has_snapshot = false;
         let passes = match session.dialect() {
             Dialect::Postgres => {
                 let record =
@@ -45,11 +54,16 @@ impl Fence {
             }
             Dialect::MySql => {
                 session.change(mysql::SHOW_TOKEN, &[resource, &token, &token]).await?;
-                self.is_recorded(session).await?
+                let read = READ.replace(" FROM", &format!(", {MYSQL_ISOLATION} AS isolated FROM"));
+                let rows = session.rows(&format!("{read} FOR UPDATE"), &[resource]).await?;
+                let mut cells = rows.into_iter().flatten();
+                let highest = cells.next().flatten();
+                has_snapshot = cells.next().flatten().as_deref() == Some(MYSQL_SNAPSHOT_LEVEL);
+                highest.is_some_and(|highest| highest == token)
             }
         };
         if passes {
-            return Ok(writer);
+            return Ok(Passed { writer, has_snapshot });
         }
         let message = format!("the token {token} is stale: a newer holder has already written to {resource}");
         Err(ConfigError::new(message).code(Code::STALE_TOKEN).help("acquire the lock again").into())

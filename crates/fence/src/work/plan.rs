@@ -45,10 +45,8 @@ pub trait Holder: Sync {
         Ok(())
     }
 
-    /// Is told the schema from which the row was claimed. An error stops the work before it begins.
-    fn check_schema(&self, _schema: &Schema) -> Result<(), Error> {
-        Ok(())
-    }
+    /// Is told the schema from which the row was claimed. That comes before [`judge`](Self::judge).
+    fn note_schema(&self, _schema: &Schema) {}
 
     /// Is told that the work has selected another schema than that of its claim. An error rolls the work back.
     fn check_schema_change(&self, _first: &str, _second: &str) -> Result<(), Error> {

@@ -6,29 +6,29 @@ use super::failure::unusable;
 
 /// Returns the text that [`Schema::parse`] reads.
 pub(super) const POSTGRES_SCHEMA: &str = "\
-concat_ws(chr(10), current_schema(), current_database(), \
-(pg_identify_object(CAST('pg_class' AS regclass), CAST('leasehold_done' AS regclass), 0)).identity)";
+concat_ws(' ', CAST(to_regclass(quote_ident(current_schema()) || '.leasehold_done') IS NOT NULL AS text), \
+current_schema())";
 pub(super) const MYSQL_DATABASE: &str = "CAST(DATABASE() AS CHAR)";
 
-/// The schema in which a statement has run, and the `leasehold_done` that it has reached from there.
+/// The schema in which a statement has run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Schema {
     /// PostgreSQL's `current_schema()`, or MySQL's `DATABASE()`.
     pub name: String,
-    /// Identifies the table. On PostgreSQL, that may be in a later schema of the `search_path`.
-    pub table: String,
+    /// False if its `leasehold_done` is in another schema, such as a later one of PostgreSQL's `search_path`.
+    pub has_own_table: bool,
 }
 
 impl Schema {
     /// Reads the value of [`POSTGRES_SCHEMA`].
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let (name, table) = text.split_once('\n')?;
-        Some(Self { name: name.to_owned(), table: table.to_owned() })
+        let (has_own_table, name) = text.split_once(' ')?;
+        Some(Self { name: name.to_owned(), has_own_table: has_own_table == "true" })
     }
 
     /// Each database of MySQL has its own table.
     pub(super) fn of_mysql(database: String) -> Self {
-        Self { table: database.clone(), name: database }
+        Self { name: database, has_own_table: true }
     }
 }
 

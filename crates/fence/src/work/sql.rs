@@ -78,6 +78,19 @@ pub fn blockers(dialect: Dialect) -> Option<&'static str> {
     }
 }
 
+/// The isolation level of a session of MySQL or MariaDB. Each server runs only the comment for its own name of the variable:
+/// MariaDB has renamed it in 11.1, where the `#` hides the older name.
+pub(super) const MYSQL_ISOLATION: &str = "\
+CAST(/*!50720 @@transaction_isolation */ /*M!110100 @@transaction_isolation #*/ /*M! @@tx_isolation\n*/ AS CHAR)";
+/// The level at which MySQL goes on reading the data of a transaction's first read, and reports no conflict.
+pub(super) const MYSQL_SNAPSHOT_LEVEL: &str = "REPEATABLE-READ";
+
+/// Returns a query for the session's isolation level, if a level of this database hides a change from a later lock.
+#[must_use]
+pub fn isolation_query(dialect: Dialect) -> Option<String> {
+    (dialect == Dialect::MySql).then(|| format!("SELECT {MYSQL_ISOLATION} AS isolated"))
+}
+
 /// A query for the id of PostgreSQL's process. A pooler that shares sessions has announced another id at the login.
 pub const POSTGRES_PROCESS: &str = "SELECT CAST(pg_backend_pid() AS text)";
 

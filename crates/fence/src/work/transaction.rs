@@ -46,6 +46,8 @@ pub struct Transaction {
     is_limited: bool,
     /// Whether the last claim has shown that those limits have not shortened the session's wait for locks.
     has_own_wait: bool,
+    /// Whether MySQL goes on reading the data of the transaction's first read.
+    has_snapshot: bool,
     /// Whether a statement has failed that leaves the connection in an unknown state.
     is_damaged: bool,
     /// Whether the idle limit has ended the transaction, as far as anyone can tell.
@@ -83,6 +85,7 @@ impl Transaction {
             is_begun: false,
             is_limited: false,
             has_own_wait: false,
+            has_snapshot: false,
             is_damaged: false,
             was_idle: false,
             repeats_part: false,
@@ -120,6 +123,12 @@ impl Transaction {
     #[must_use]
     pub fn repeats_part(&self) -> bool {
         self.repeats_part
+    }
+
+    /// Returns whether the open transaction can miss what the last holder of a later lock has written, without any error.
+    #[must_use]
+    pub fn has_snapshot(&self) -> bool {
+        self.has_snapshot
     }
 
     /// Returns whether the idle limit has probably ended the transaction.
@@ -225,13 +234,14 @@ impl Transaction {
         let Some(key) = &mut self.plan.row else { return Ok(None) };
         let claimant = Claimant { run: &self.plan.run, is_joined: self.plan.is_joined };
         loop {
-            let Claimed { found, writer, has_own_wait, schema } =
+            let Claimed { found, writer, has_own_wait, has_snapshot, schema } =
                 key.claim(session, claimant, limits).await?;
             if let Some(schema) = schema {
-                holder.check_schema(&schema)?;
+                holder.note_schema(&schema);
                 self.schema = Some(schema.name);
             }
             self.has_own_wait = has_own_wait;
+            self.has_snapshot = has_snapshot;
             self.writer = writer;
             self.repeats_part = matches!(found, Found::Unfinished);
             let row = match found {
@@ -272,7 +282,9 @@ impl Transaction {
         limits: Limits,
     ) -> Outcome<(), D> {
         for fence in &self.plan.fences {
-            self.writer = fence.pass(session, limits).await?;
+            let passed = fence.pass(session, limits).await?;
+            self.writer = passed.writer;
+            self.has_snapshot = passed.has_snapshot;
         }
         Ok(())
     }

@@ -19,10 +19,11 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Code, ConfigError, Error, LockName, Result};
-use leasehold_fence::work::{self, Database as _, OwnTable, ReadsElsewhere, Row, RowAccess, Stop};
+use leasehold_fence::work::{self, Database as _, OwnTable, ReadsElsewhere, Row, RowAccess, Schema, Stop};
 pub use leasehold_fence::work::{
     Control, Dialect, Effects, Failure, InnerTransaction, POSTGRES_PROCESS, Placeholders, Reply,
-    SavepointUse, Statement, StatementKind, blockers, done_table, fence_table, restore_limits,
+    SavepointUse, Statement, StatementKind, blockers, done_table, fence_table, isolation_query,
+    restore_limits,
 };
 
 use self::relay::{DriverError, Relay};
@@ -226,6 +227,8 @@ struct Inner {
     /// Only work under a lock has this, because other work is not promised current data.
     reads: Option<Mutex<ReadsElsewhere>>,
     idle_limit: Option<Duration>,
+    /// The schema that an ORM maps the work's tables to.
+    schema: OnceLock<Schema>,
     phase: Mutex<Option<BoxFuture<'static, Result<Step>>>>,
 }
 
@@ -255,6 +258,7 @@ impl Transaction {
             kept,
             reads,
             idle_limit,
+            schema: OnceLock::new(),
             phase: Mutex::default(),
         }))
     }
@@ -336,11 +340,21 @@ impl Transaction {
         Ok(Self::new(dialect, Subject::Forget { access, call }, Arc::default()))
     }
 
-    /// Makes the commit depend on the leases of a lock without `db`, whose block has ended inside the work. The binding releases
-    /// them once the outermost transaction has ended.
+    /// Makes the commit depend on the leases of a lock without `db`, whose block has ended inside the work. The store is asked
+    /// about them before the commit. The binding releases them once the outermost transaction has ended.
     pub fn keep(&self, leases: &[Lease]) {
-        leases.iter().for_each(|lease| self.0.kept.report_kept(lease));
-        self.watch(leases);
+        leases.iter().for_each(|lease| self.0.kept.watch_unfenced(lease));
+    }
+
+    /// Returns whether the open work could read data from before a lock without `db`, which must therefore be refused.
+    #[must_use]
+    pub fn has_snapshot(&self) -> bool {
+        self.0.kept.has_snapshot()
+    }
+
+    /// Notes the schema that an ORM maps the work's tables to, but not Leasehold's. Call it before the first phase.
+    pub fn set_schema(&self, name: String) {
+        self.0.schema.get_or_init(|| Schema { name, has_own_table: false });
     }
 
     /// Makes the commit depend on the leases of a lock that has joined the work.
@@ -380,13 +394,14 @@ impl Transaction {
 
     /// Starts a phase, and gives up one that has not ended.
     pub fn start(&self, phase: Phase) -> Result<Step> {
-        let Inner { relay, subject, kept: _, reads: _, idle_limit: _, phase: current } = &*self.0;
+        let Inner { relay, subject, kept: _, reads: _, idle_limit: _, schema, phase: current } = &*self.0;
         drop(current.lock().ignore_poison().take());
         let mut relay = relay.cleared();
         let Ok(mut subject) = subject.clone().try_lock_owned() else {
             return Err(misuse("two threads use one transaction"));
         };
-        let future = async move { run(&mut subject, &mut relay, phase).await.or_else(raise) }.boxed();
+        let schema = schema.get().cloned();
+        let future = async move { run(&mut subject, &mut relay, phase, schema).await.or_else(raise) }.boxed();
         *current.lock().ignore_poison() = Some(future);
         self.advance()
     }
@@ -434,9 +449,19 @@ impl Transaction {
     }
 }
 
-async fn run(subject: &mut Subject, relay: &mut Relay, phase: Phase) -> Result<Step, Stop<DriverError>> {
+async fn run(
+    subject: &mut Subject,
+    relay: &mut Relay,
+    phase: Phase,
+    mapped: Option<Schema>,
+) -> Result<Step, Stop<DriverError>> {
     match (subject, phase) {
-        (Subject::Work(guard), phase) => run_work(guard, relay, phase).await,
+        (Subject::Work(guard), phase) => {
+            if let Some(schema) = mapped {
+                guard.map_schema(schema);
+            }
+            run_work(guard, relay, phase).await
+        }
         (Subject::Sweep(placeholders), Phase::Sweep) => {
             work::sweep(relay, *placeholders).await.map(Step::Swept)
         }
@@ -444,7 +469,8 @@ async fn run(subject: &mut Subject, relay: &mut Relay, phase: Phase) -> Result<S
             work::probe(relay, table).await.map(|()| Step::Ended(None))
         }
         (Subject::Lookup { access, found }, Phase::Look) => {
-            drop(found.set(access.read(relay).await?));
+            let row = access.read(relay).await?;
+            drop(found.set(row.map(|row| Row { schema: mapped.or(row.schema), ..row })));
             Ok(Step::Ended(None))
         }
         (Subject::Forget { access, call }, Phase::Forget) => {

@@ -4,7 +4,7 @@
 //! 2. [`Description::begin`] waits for a concurrent caller, and returns the stored result or a [`Run`].
 //! 3. With a run, do the work, and do not interrupt it if its lease is lost. Then encode the value and call
 //!    [`Run::finish`], or call [`Run::fail`] after an exception.
-//! 4. Give the first caller the value decoded from what was encoded, so that it has the types of a replay.
+//! 4. Give the first caller its own value. If the encoded form would lose or reveal data, store [`Value::Unencodable`].
 //!
 //! A call with `db` starts with [`Description::begin_in`] instead, which may first ask for a [`Lookup`].
 
@@ -23,6 +23,9 @@ pub use crate::jobs::idempotent::Remember;
 pub use crate::jobs::idempotent::stored::{MAX_RESULT_BYTES, Replay, Value};
 use crate::jobs::idempotent::{self, Idempotent, IdempotentRun};
 use crate::lease::Lease;
+
+/// The content of a fingerprint that was given, but has evaluated to nothing. It is not UTF-8, so it equals no text.
+pub const ABSENT_FINGERPRINT: &[u8] = b"\xffabsent";
 
 /// Returns whether the text of the option `remember` stands for [`Remember::Forever`]. Any other text is a duration.
 pub fn is_forever(text: &str) -> bool {
@@ -74,7 +77,7 @@ impl Description {
 
     pub(super) fn bind(&self, client: &Leasehold) -> Idempotent {
         let Options { fingerprint, canonical, wait, remember, lock } = &self.options;
-        let mut call = client.idempotent(&self.key).with_lock(|own| configure(own, lock));
+        let mut call = client.unchecked_call(&self.key).with_lock(|own| configure(own, lock));
         if let Some(fingerprint) = fingerprint {
             call = call.fingerprint(fingerprint);
         }

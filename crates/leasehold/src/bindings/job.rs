@@ -44,6 +44,7 @@ impl Description {
         let Self { name, options } = self;
         let mut job = Job::new(client, name).with_lock(|lock| configure(lock, &options.lock));
         job.uses_db = options.db;
+        job.is_verbatim = options.verbatim;
         job.options = options.parse();
         if options.is_shedlock {
             let file = job.file();
@@ -98,7 +99,8 @@ pub async fn begin_inside(client: &Leasehold, spec: RunSpec, token: Token) -> Re
     let group = spec.slot().map(|slot| format!("\n{}", slot.period())).unwrap_or_default();
     let enclosing = Enclosing { token, slot, work: outer.work.get(&token.get()).cloned(), group };
     let name = spec.name().as_str();
-    let job = Job::new(client, name);
+    // The command has checked its own key.
+    let job = Job::new(client, name).verbatim();
     let job = Job { enclosing: Some(Box::new(enclosing)), ..job };
     Ok(Box::pin(job.begin_as(spec, &job.file())).await?.map_continue(Run))
 }

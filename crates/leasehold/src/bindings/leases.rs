@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{join_all, select_all, try_join_all};
 use leasehold_core::{Error, Lost, LostReason, Result};
 
-use crate::lease::{Lease, check_all};
+use crate::lease::{Lease, check_all, confirm_all};
 use crate::primitives::run::{LeaseGroup, release_after_run};
 
 /// Returns second handles to the leases, which do not release them when they are dropped.
@@ -49,6 +49,11 @@ pub fn set_deadline(leases: &[Lease], after: Option<Duration>) -> Result<()> {
 /// Renews each lease that has less than `validity` left.
 pub async fn ensure(leases: &[Lease], validity: Duration) -> Result<()> {
     try_join_all(leases.iter().map(|lease| lease.ensure(validity))).await.map(drop)
+}
+
+/// Asks the store whether it still has the leases, just before a commit. An outage is no error while they are valid.
+pub async fn confirm(leases: &[Lease]) -> Result<()> {
+    Ok(confirm_all(leases).await?)
 }
 
 /// Renews every lease now, which shows whether the store still has it.

@@ -137,7 +137,7 @@ impl TimedLock {
         });
         let options = Arc::new(AcquireOptions { detached, ..lock.options(is_try)? });
         if client.client.shared.enclosing.may_hold(&options.name) {
-            Box::pin(outer::report_if_held(&client.client, &options.name)).await?;
+            Box::pin(outer::refuse_if_held(&client.client, &options.name)).await?;
         }
         let acquire =
             |wait: Option<Duration>| Acquire::new(client.client.clone(), options, wait, wait.is_some()).one();

@@ -24,6 +24,8 @@ impl Idempotent {
         option remember(duration: Duration);
         option ttl(ttl: Duration);
         option note(note: impl AsRef<str>);
+        option verbatim();
+        option without_db();
         block forget() -> Result<bool>;
     }
 

@@ -55,6 +55,8 @@ impl Job {
         option stop_grace(limit: Duration);
         option ttl(ttl: Duration);
         option note(note: impl AsRef<str>);
+        option verbatim();
+        option without_db();
         block forget() -> Result<bool>;
     }
 

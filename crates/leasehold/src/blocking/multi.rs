@@ -27,6 +27,7 @@ impl LockAll {
         option grace(grace: Duration);
         option max_hold(limit: Duration);
         option note(note: impl AsRef<str>);
+        option without_db();
         option fair();
         option anchored();
         option release_in_background();

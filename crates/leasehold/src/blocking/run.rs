@@ -3,14 +3,12 @@
 use leasehold_core::{Error, Result};
 
 use super::wait;
-use crate::primitives::kept;
 use crate::primitives::run::{self, LeaseGroup, Outcome};
 
 /// Runs `work`, checks that the leases stayed valid, and releases them.
 pub(super) fn run_under<P: LeaseGroup, T>(group: P, work: impl FnOnce(&P) -> T) -> Result<T> {
     let value = {
         let leases = group.leases();
-        kept::warn_unless_kept(&leases);
         let work = || run::call_under(&leases, || work(&group));
         let value = run::span_of(&leases).in_scope(work);
         leases.iter().try_for_each(|lease| lease.check().map(drop))?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leasehold_core::{Code, ConfigError, Error, LockMode, Result};
 use leasehold_fence::work::{
-    Database, Dialect, Failure, Fence, Limits, Opened, Placeholders, Plan, Stop, Transaction,
+    Database, Dialect, Failure, Fence, Limits, Opened, Placeholders, Plan, Schema, Stop, Transaction,
 };
 
 use super::holder::{Holder, Run};
@@ -63,7 +63,7 @@ impl Guard {
     ) -> Result<Self> {
         let fences = fences(leases, aliases);
         let leases = leases.iter().map(|lease| lease.view()).collect();
-        Self::new(Holder { leases, run: None, kept: Arc::default() }, fences, wait, options)
+        Self::new(Holder::new(leases, None), fences, wait, options)
     }
 
     /// For a job. See [`fences`] for `aliases`.
@@ -87,7 +87,7 @@ impl Guard {
             commit: run.commit().clone(),
             request,
         };
-        Self::new(Holder { leases, run: Some(run), kept: Arc::default() }, fences, wait, options)
+        Self::new(Holder::new(leases, Some(run)), fences, wait, options)
     }
 
     fn new(holder: Holder, fences: Vec<Fence>, wait: Option<Duration>, options: Options) -> Result<Self> {
@@ -131,9 +131,9 @@ impl Guard {
         self
     }
 
-    /// Returns what it shares with the other work in its transaction.
-    pub(crate) fn kept(&self) -> Arc<Kept> {
-        self.holder.kept.clone()
+    /// Notes the schema that an ORM maps the work's tables to. It takes the place of the connection's own.
+    pub(crate) fn map_schema(&self, schema: Schema) {
+        self.holder.schema.get_or_init(|| schema);
     }
 
     fn is_strict(&self) -> bool {
@@ -187,6 +187,9 @@ impl Guard {
             self.note(Commit::Blocked);
         }
         let Opened::Done(row) = opened? else {
+            if self.transaction.has_snapshot() {
+                self.holder.kept.note_snapshot();
+            }
             if self.transaction.repeats_part() {
                 // An error would block the key for good.
                 let text = Mistake::RepeatedPart.text(&[]);
@@ -222,6 +225,7 @@ impl Guard {
                 return Err(Stop::Refused(error));
             }
         };
+        self.holder.kept.confirm().await;
         let closed = self.transaction.close(database, &self.holder, &result).await;
         if closed.is_err() {
             self.report_split_failure();
@@ -310,6 +314,7 @@ impl Guard {
         if !self.transaction.was_split() {
             self.holder.kept.veto.check().map_err(|error| Stop::Refused(error.into()))?;
         }
+        self.holder.kept.confirm().await;
         let verified = self.transaction.verify(database, &self.holder).await;
         self.report_idle();
         verified?;

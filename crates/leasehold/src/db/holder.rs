@@ -1,12 +1,12 @@
 //! What a transaction needs from the lock store: its leases, and the meaning of an earlier run's row.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use leasehold_core::{BootTime, LockName, Lost, Result};
 use leasehold_fence::work::{self, Row, RowKey, Schema, Verdict};
 
-use super::tenant::Key;
+use super::tenant::{self, Key};
 use crate::client::Leasehold;
 use crate::jobs::idempotent::lock_name;
 use crate::jobs::idempotent::stored::{Replay, Request, Stored, Value};
@@ -15,6 +15,7 @@ use crate::jobs::run::running::SharedCommit;
 use crate::jobs::run::spec::{RunSpec, Runner};
 use crate::lease::{Lease, check_all};
 use crate::markers::{self, SlotMarker};
+use crate::mistakes::Mistake;
 use crate::primitives::kept::Kept;
 
 /// The longest name or slot of a row.
@@ -29,6 +30,8 @@ pub(super) struct Holder {
     pub(super) run: Option<Run>,
     /// The leases of the locks inside the work.
     pub(super) kept: Arc<Kept>,
+    /// The work's schema: one that an ORM maps its tables to, or else that of the claim.
+    pub(super) schema: OnceLock<Schema>,
 }
 
 /// The job or idempotent call that the leases belong to.
@@ -48,6 +51,10 @@ pub(super) fn key_text(text: &str) -> Result<String> {
 }
 
 impl Holder {
+    pub(super) fn new(leases: Vec<Lease>, run: Option<Run>) -> Self {
+        Self { leases, run, kept: Arc::default(), schema: OnceLock::new() }
+    }
+
     pub(super) fn lease(&self) -> &Lease {
         &self.leases[0]
     }
@@ -80,6 +87,10 @@ impl Holder {
 
     /// Returns what the row stores: a call's remembered text, or the whole text of a job's marker, which names its period.
     pub(super) fn result(&self, remembered: Option<String>) -> Result<String> {
+        Ok(tenant::with_schema(self.result_for_any_schema(remembered)?, self.schema.get()))
+    }
+
+    fn result_for_any_schema(&self, remembered: Option<String>) -> Result<String> {
         if self.request().is_some() {
             return Ok(remembered.unwrap_or_default());
         }
@@ -158,12 +169,16 @@ impl work::Holder for Holder {
         self.kept.check()
     }
 
-    fn check_schema(&self, schema: &Schema) -> Result<()> {
-        self.key().map_or(Ok(()), |key| key.check_schema(schema))
+    fn note_schema(&self, schema: &Schema) {
+        self.schema.get_or_init(|| schema.clone());
     }
 
     fn check_schema_change(&self, first: &str, second: &str) -> Result<()> {
-        self.key().map_or(Ok(()), |key| key.check_schema_change(&self.kept, self.lease(), first, second))
+        if self.key().is_none_or(|key| key.may_name(second)) {
+            return Ok(());
+        }
+        let details = [("setting", "the schema"), ("first", first), ("second", second)];
+        Ok(self.kept.refuse(self.lease(), Mistake::ChangedTenant, &details)?)
     }
 
     async fn judge(&self, row: &Row) -> Result<Verdict> {
@@ -176,6 +191,7 @@ impl work::Holder for Holder {
         if Box::pin(self.was_forgotten(&spec.full_name(client)?, row)).await? {
             return Ok(Verdict::Forgotten);
         }
+        tenant::check_row(spec.name().as_str(), row, self.schema.get())?;
         let written_for = serde_json::from_str::<serde_json::Value>(&row.result).unwrap_or_default();
         if let Some(id) = spec.rerun_id().filter(|id| written_for[RERUN] != *id) {
             // The firing's row stays, and the rerun commits once under its own.

@@ -20,7 +20,7 @@ use leasehold_fence::work::{Database, Placeholders, Row, RowAccess, RowKey, Stop
 
 use super::guard::connection_wait;
 use super::holder::key_text;
-use super::tenant::Key;
+use super::tenant;
 use crate::jobs::idempotent::stored::Replay;
 use crate::jobs::idempotent::{Idempotent, IdempotentRun};
 use crate::jobs::run::row_lookup::{LookupOptions, RowLookup};
@@ -106,11 +106,7 @@ impl Lookup {
         if let Some(row) = row
             && self.counts(&row).await?
         {
-            if let Some(schema) = &row.schema {
-                let slot = self.call.slot()?;
-                Key { client: self.call.client(), name: self.call.name(), slot: slot.key() }
-                    .check_schema(schema)?;
-            }
+            tenant::check_row(self.call.name(), &row, row.schema.as_ref())?;
             return self.call.replay(Some(&row.result)).map(Begun::Replay);
         }
         let Self { call, is_joined, reason, since } = self;

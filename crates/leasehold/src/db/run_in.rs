@@ -59,7 +59,7 @@ impl<D: Database> Borrowed<'_, D> {
     async fn end<T, E: From<D::Error>>(
         &mut self,
         worked: Result<Result<T, E>>,
-        store: impl FnOnce(T) -> (Option<Value>, T),
+        store: impl FnOnce(&T) -> Option<Value>,
     ) -> Result<Result<T, E>> {
         let Ok(Ok(value)) = worked else {
             self.abort().await;
@@ -69,7 +69,7 @@ impl<D: Database> Borrowed<'_, D> {
             self.abort().await;
             return Err(error);
         }
-        let (stored, value) = store(value);
+        let stored = store(&value);
         if let Err(stop) = Box::pin(self.guard.close(self.database, stored)).await {
             return stopped(stop);
         }
@@ -151,12 +151,7 @@ impl Idempotent {
             let leases = [lease];
             let work = place.enclose(work(lease, borrowed.database)).instrument(span_of(&leases));
             let worked = poll_under(&leases, work).await;
-            let kept = borrowed.guard.kept();
-            let store = |value| {
-                let (stored, value) = encode(lease, Some(&kept), value);
-                (Some(stored), value)
-            };
-            borrowed.end(Ok(worked), store).await
+            borrowed.end(Ok(worked), |value| Some(encode(value))).await
         };
         let result = transact.await;
         if place.is_joined && (is_repeat || matches!(result, Ok(Ok(_)))) {
@@ -291,7 +286,7 @@ async fn perform_in<D: Database, T, E: From<D::Error>>(
         }
         let work = place.enclose(work(&run, borrowed.database));
         let worked = work_under(&run.leases(), work).await.map_err(Error::from);
-        borrowed.end(worked, |value| (run.remembered().map(Value::Text), value)).await.map(JobOutcome::Ran)
+        borrowed.end(worked, |_| run.remembered().map(Value::Text)).await.map(JobOutcome::Ran)
     };
     // A panic may end the process, so its record cannot be left to the background.
     let outcome = AssertUnwindSafe(transact).catch_unwind().await;
@@ -388,7 +383,7 @@ async fn run_fenced<G: LeaseGroup, D: Database, T, E: From<D::Error>>(
         let _offered = place.offer_own(&leases, scope);
         let work = place.enclose(work(&group, borrowed.database));
         let worked = work_under(&leases, work).await.map_err(Error::from);
-        borrowed.end(worked, |value| (None, value)).await
+        borrowed.end(worked, |_| None).await
     };
     let result = transact.await;
     if matches!(result, Err(Error::Lost(_))) {

@@ -1,13 +1,43 @@
-//! Reports keys that do not keep tenants apart, and work that changes its tenant.
+//! Keeps apart the tenants that share one `leasehold_done`.
+//!
+//! A row's result has the field `schema`. It is empty for the schema that has the table, so that one can be renamed or restored
+//! under another name. A row without the field is replayed in any schema.
 
 use leasehold_core::Result;
-use leasehold_fence::work::Schema;
+use leasehold_fence::work::{Row, Schema};
+use serde::Deserialize;
 
 use crate::client::Leasehold;
 use crate::jobs::idempotent::lock_name;
-use crate::lease::Lease;
-use crate::mistakes::{Mistake, Situation, tenants};
-use crate::primitives::kept::Kept;
+use crate::mistakes::{Mistake, keys};
+
+#[derive(Deserialize)]
+struct Fields {
+    schema: Option<String>,
+}
+
+/// Returns what a row stores for work in this schema.
+fn stored_name(schema: Option<&Schema>) -> &str {
+    schema.filter(|schema| !schema.has_own_table).map_or("", |schema| &schema.name)
+}
+
+/// Adds the schema to a row's result, which is a JSON object with some fields. Its other text stays exactly as it is.
+pub(super) fn with_schema(result: String, schema: Option<&Schema>) -> String {
+    match result.strip_suffix('}') {
+        Some(fields) => format!("{fields},\"schema\":{}}}", serde_json::Value::from(stored_name(schema))),
+        None => result,
+    }
+}
+
+/// Fails if another tenant has written the row of the work `name`. The error does not say which.
+pub(super) fn check_row(name: &str, row: &Row, own: Option<&Schema>) -> Result<()> {
+    let stored = serde_json::from_str(&row.result).ok().and_then(|fields: Fields| fields.schema);
+    if stored.is_none_or(|stored| stored == stored_name(own)) {
+        return Ok(());
+    }
+    let schema = own.map_or("the default one", |schema| &schema.name);
+    Err(Mistake::OtherTenant.refusal(&[("name", name), ("schema", schema)]).into())
+}
 
 /// What identifies the row of a call or a job.
 pub(super) struct Key<'a> {
@@ -18,47 +48,14 @@ pub(super) struct Key<'a> {
 }
 
 impl Key<'_> {
-    /// Reports a table that serves a second schema with such keys. An error means that no work must begin, nor be replayed.
-    pub(super) fn check_schema(&self, schema: &Schema) -> Result<()> {
-        let Some(text) = self.text() else { return Ok(()) };
-        let client = &self.client.client;
-        let other = client.tenants.find_other(self.client.namespace(), &schema.table, &schema.name, &text);
-        let Some(first) = other else { return Ok(()) };
-        let details = [("first", first.as_str()), ("second", schema.name.as_str())];
-        let situation = Situation::before_work(client.shared.is_strict);
-        let place = client.warned.place(&schema.table);
-        if let Some(warning) = Mistake::SharedDoneTable.report(situation, Some(place), &details)? {
-            tracing::warn!(target: "leasehold::db", name = self.name, "{warning}");
-        }
-        Ok(())
+    /// Returns whether the key may have the name of a schema, so that its work may select that schema itself.
+    pub(super) fn may_name(&self, schema: &str) -> bool {
+        let is_hashed = !lock_name(self.name).is_ok_and(|name| name.as_str() == self.name);
+        is_hashed || [self.client.namespace(), self.name, self.slot].iter().any(|text| has_word(text, schema))
     }
+}
 
-    /// Reports work that has selected another schema after its claim, unless the key names that schema. An error rolls it back.
-    pub(super) fn check_schema_change(
-        &self,
-        kept: &Kept,
-        lease: &Lease,
-        first: &str,
-        second: &str,
-    ) -> Result<()> {
-        let Some(text) = self.text() else { return Ok(()) };
-        if tenants::names(self.client.namespace(), second) || tenants::names(&text, second) {
-            return Ok(());
-        }
-        let details = [("setting", "the schema"), ("first", first), ("second", second)];
-        kept.refuse(lease, Mistake::ChangedTenant, &details)?;
-        let place = self.client.client.warned.place("anywhere");
-        if let Some(warning) = Mistake::ChangedTenant.warning(Some(place), &details) {
-            tracing::warn!(target: "leasehold::db", name = self.name, "{warning}");
-        }
-        Ok(())
-    }
-
-    /// Returns `None` if a hash stands for a part of the key, because that part may name the tenant.
-    fn text(&self) -> Option<String> {
-        if lock_name(self.name).ok()?.as_str() != self.name {
-            return None;
-        }
-        Some(format!("{} {}", self.name, self.slot))
-    }
+/// `acme:pay:1` has the word `acme`, and `charge:1` does not have `a`.
+fn has_word(text: &str, word: &str) -> bool {
+    keys::has_word(&text.to_lowercase(), &word.to_lowercase())
 }

@@ -26,8 +26,7 @@ use crate::config::period::Period;
 use crate::config::{LockSettings, OnceAfter, Wait};
 use crate::lease::Lease;
 use crate::markers::PeriodSlot;
-use crate::mistakes::Mistake;
-use crate::primitives::kept::Kept;
+use crate::mistakes::{Mistake, keys};
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::{poll_under, span_of};
 
@@ -108,7 +107,14 @@ impl Leasehold {
     /// # Ok(()) });
     /// ```
     pub fn idempotent(&self, key: impl AsRef<str>) -> Idempotent {
-        let name = lock_name(key.as_ref());
+        let mut call = self.unchecked_call(key.as_ref());
+        call.job.key_refusal = keys::refusal_of_key(key.as_ref(), "an idempotent call").map(Box::new);
+        call
+    }
+
+    /// Like [`idempotent`](Self::idempotent), for a binding, which checks the key with the words of its own language.
+    pub(crate) fn unchecked_call(&self, key: &str) -> Idempotent {
+        let name = lock_name(key);
         let job = Job::new(self, name.as_ref().map_or("", |name| name.as_str())).with(|_| name.map(drop));
         Idempotent { job, request: Request::default(), wait: None, remember: None }
     }
@@ -156,6 +162,18 @@ impl Idempotent {
         self.with_lock(|lock| lock.note(note))
     }
 
+    /// Takes the key as it is. Otherwise a key is refused that ends with a colon or has `None` as a part, because requests
+    /// that lack a value would share it.
+    pub fn verbatim(self) -> Self {
+        Self { job: self.job.verbatim(), ..self }
+    }
+
+    /// Says that this is unrelated to the work with `db` around it, because its effect is outside that database.
+    /// A rollback of that work then leaves it done. Without this, [`run`](Self::run) is refused inside such work.
+    pub fn without_db(self) -> Self {
+        self.with_lock(Lock::without_db)
+    }
+
     pub(crate) fn with_lock(self, change: impl FnOnce(Lock) -> Lock) -> Self {
         Self { job: self.job.with_lock(change), ..self }
     }
@@ -163,8 +181,8 @@ impl Idempotent {
     /// Returns the stored result, or else runs `work` and stores its result as JSON. The inner `Err` is that of `work`. It
     /// is not stored, so the next caller does the work.
     ///
-    /// The first caller also gets the value as decoded from its JSON. If that is over 64 KiB, cannot be decoded, or
-    /// decodes to a value with other JSON, the key is still marked as done, and this caller gets the value as it is.
+    /// The first caller gets the value that `work` has returned. If its JSON is over 64 KiB, cannot be decoded, or decodes
+    /// to a value with other JSON, the key is marked as done without a result.
     ///
     /// A lost lease does not cancel `work`; call [`Lease::check`] before its effect. Once `work` has succeeded, its caller
     /// always gets the value. A marker that cannot be written within one TTL is logged.
@@ -233,6 +251,7 @@ impl Idempotent {
             let help = "give the call db, or remember it for a limited time, such as 30d";
             return Err(error.code(Code::DATABASE).help(help).into());
         }
+        self.job.check_outside_transaction()?;
         match Box::pin(self.begin_with(None)).await? {
             ControlFlow::Continue(run) => Ok(ControlFlow::Continue(run)),
             ControlFlow::Break(remembered) => self.replay(remembered.as_deref()).map(ControlFlow::Break),
@@ -328,26 +347,16 @@ impl Drop for WarnIfDropped<'_> {
     }
 }
 
-/// Returns what to store for a value, and the value for its first caller: that of a replay, unless that is another value.
-///
-/// `transaction` is that of a call with `db`, whose commit a changed result stops if the client is strict.
-pub(crate) fn encode<T: Serialize + DeserializeOwned>(
-    lease: &Lease,
-    transaction: Option<&Kept>,
-    value: T,
-) -> (Value, T) {
-    let Ok(json) = serde_json::to_string(&value) else { return (Value::Unencodable, value) };
-    let Ok(decoded) = serde_json::from_str::<T>(&json) else { return (Value::Unencodable, value) };
+/// Returns what to store for a value. Nothing is stored if a replay would be another value.
+pub(crate) fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Value {
+    let Ok(json) = serde_json::to_string(value) else { return Value::Unencodable };
+    let Ok(decoded) = serde_json::from_str::<T>(&json) else { return Value::Unencodable };
     // As trees, because a map's order may differ.
-    if serde_json::to_value(&decoded).ok() == serde_json::to_value(&value).ok() {
-        return (Value::Json(json), decoded);
+    if serde_json::to_value(&decoded).ok() == serde_json::to_value(value).ok() {
+        Value::Json(json)
+    } else {
+        Value::Unencodable
     }
-    let name = lease.name();
-    let details = [("name", name.as_str())];
-    if transaction.is_none_or(|kept| kept.refuse(lease, Mistake::ChangedResult, &details).is_ok()) {
-        tracing::warn!(target: "leasehold::idempotent", %name, "{}", Mistake::ChangedResult.text(&details));
-    }
-    (Value::Json(json), value)
 }
 
 /// A call whose work this caller does.
@@ -362,13 +371,13 @@ impl IdempotentRun {
         self.run.lease()
     }
 
-    /// Stores the value of work that has succeeded, and returns it as a replay would.
+    /// Stores the value of work that has succeeded, and returns it.
     pub(crate) async fn end<T: Serialize + DeserializeOwned, E>(self, result: Result<T, E>) -> Result<T, E> {
         let Ok(value) = result else {
             self.fail().await;
             return result;
         };
-        let (stored, value) = encode(self.lease(), None, value);
+        let stored = encode(&value);
         self.finish(stored).await;
         Ok(value)
     }

@@ -106,14 +106,12 @@ pub fn unreachable_run_error(name: &LockName, holder: &Holder) -> Error {
     ConfigError::new(message).code(Code::NESTED).help(help).into()
 }
 
-/// Reports the mistake if an enclosing run holds the lock exclusively.
-pub(crate) async fn report_if_held(client: &Client, name: &LockName) -> Result<()> {
+/// Fails if an enclosing run holds the lock exclusively.
+pub(crate) async fn refuse_if_held(client: &Client, name: &LockName) -> Result<()> {
     if let Ok(Some(outer)) = find(client, name).await
         && outer.entry.lock_mode == LockMode::EXCLUSIVE
     {
-        let warning =
-            client.report_before_work(Mistake::HeldByEnclosingRun, &[("cause", &outer.describe())])?;
-        tracing::warn!(target: "leasehold::lock", "{warning}");
+        return Err(Mistake::HeldByEnclosingRun.refusal(&[("cause", &outer.describe())]).into());
     }
     Ok(())
 }

@@ -54,7 +54,7 @@ pub(crate) enum End {
 
 impl End {
     /// Merges two end modes. `Keep` wins over a cooldown, and a longer cooldown over a shorter one or none.
-    fn and(self, other: Self) -> Self {
+    pub(super) fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Keep, _) | (_, Self::Keep) => Self::Keep,
             (Self::Release(a), Self::Release(b)) => Self::Release(match (a, b) {

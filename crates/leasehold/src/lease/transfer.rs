@@ -72,6 +72,7 @@ impl Lease {
     /// # taken.release().await });
     /// ```
     pub async fn hand_over(self) -> Result<HandOver> {
+        self.check_not_lent("hand over")?;
         self.check_transfer()?;
         let shared = self.shared().clone();
         let client = self.client().clone();

@@ -157,6 +157,7 @@ impl Lease {
     /// # Ok(()) });
     /// ```
     pub async fn downgrade(&mut self) -> Result<()> {
+        self.check_not_lent("downgrade")?;
         let shared = self.shared();
         let client = self.client();
         shared.check()?;

@@ -84,11 +84,19 @@ impl OnceSpec {
     /// Returns a warning if this was probably meant as a schedule, but is a constant key or has numbered weekdays.
     #[must_use]
     pub fn lookalike_warning(&self) -> Option<String> {
-        if let Some(advice) = self.weekday_advice() {
-            let text = self.text();
-            let period = &self.period;
-            return Some(format!("{text:?} has a numbered weekday, so it is read as \"{period}\"; {advice}"));
-        }
+        self.weekday_warning().or_else(|| self.constant_warning())
+    }
+
+    /// Returns a warning if this has weekdays whose numbers differ between the dialects of cron.
+    pub(crate) fn weekday_warning(&self) -> Option<String> {
+        let advice = self.weekday_advice()?;
+        let text = self.text();
+        let period = &self.period;
+        Some(format!("{text:?} has a numbered weekday, so it is read as \"{period}\"; {advice}"))
+    }
+
+    /// Returns a warning if this was probably meant as a schedule, but is a constant key.
+    pub(crate) fn constant_warning(&self) -> Option<String> {
         let Period::Text(key) = &self.period else { return None };
         if self.literal || !lookalike::looks_like_schedule(key) {
             return None;

@@ -3,9 +3,14 @@
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 
+use leasehold_core::ConfigError;
+
 use super::{Mistake, hash};
 
-const REMEMBERED_KEYS: usize = 1024;
+/// Bounds the memory of a program that declares a function for each request.
+const REMEMBERED_FORMS: usize = 1024;
+/// What `{:?}` writes for an empty `Option`.
+const RUST: Words<'_> = Words { absent: &["None"], object: None };
 
 /// What a language writes into a text for a value that does not belong there.
 #[derive(Debug, Clone, Copy)]
@@ -25,21 +30,12 @@ pub struct Function<'a> {
     pub label: &'a str,
 }
 
-/// A text or an integer from which a key was computed.
-#[derive(Debug)]
-pub struct Argument {
-    /// The argument as a key would contain it.
-    pub text: String,
-    /// Its value, if it is an integer.
-    pub number: Option<i64>,
-}
-
 /// A mistake that a check has found, with the arguments for [`Mistake::warning`].
 #[derive(Debug)]
 pub struct Finding {
     /// What is wrong.
     pub mistake: Mistake,
-    /// The identity of the function, or of the pair of functions.
+    /// The identity of the function.
     pub place: String,
     /// The details, of which none quotes the key, because it may have personal data.
     pub details: Vec<(&'static str, String)>,
@@ -76,43 +72,22 @@ pub fn check_parts(key: &str, function: Function<'_>, words: Words<'_>) -> Optio
     }
 }
 
-/// Finds a fingerprint that is absent as a whole, or has an object. An absent part may be an optional field.
+/// Returns the error for a key of Rust's own API that has an absent part.
+pub(crate) fn refusal_of_key(key: &str, function: &str) -> Option<ConfigError> {
+    let finding = check_parts(key, Function { identity: function, label: function }, RUST)?;
+    let details: Vec<_> = finding.details.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    Some(finding.mistake.refusal(&details))
+}
+
+/// Finds a fingerprint that has an object without a text. An absent part may be an optional field.
 #[must_use]
 pub fn check_fingerprint(fingerprint: &str, function: Function<'_>, words: Words<'_>) -> Option<Finding> {
-    if words.absent.contains(&fingerprint) {
-        return Some(Finding::new(Mistake::AbsentFingerprint, function).with("absent", fingerprint));
-    }
     let object = find_object(fingerprint, words.object?)?;
-    Some(Finding::new(Mistake::AbsentFingerprint, function).with("part", object))
-}
-
-/// Finds two arguments that a key has only joined or added: for 7 and 21, `charge:721` or `charge:28`.
-#[must_use]
-pub fn check_arguments(key: &str, function: Function<'_>, arguments: &[Argument]) -> Option<Finding> {
-    for (first_index, first) in arguments.iter().enumerate() {
-        for (second_index, second) in arguments.iter().enumerate() {
-            if first_index != second_index && run_together(key, first, second) {
-                return Some(Finding::new(Mistake::JoinedArguments, function));
-            }
-        }
-    }
-    None
-}
-
-fn run_together(key: &str, first: &Argument, second: &Argument) -> bool {
-    if first.text.is_empty() || second.text.is_empty() {
-        return false;
-    }
-    if has_word(key, &first.text) && has_word(key, &second.text) {
-        return false;
-    }
-    let sum = first.number.zip(second.number).and_then(|(first, second)| first.checked_add(second));
-    has_word(key, &format!("{}{}", first.text, second.text))
-        || sum.is_some_and(|sum| has_word(key, &sum.to_string()))
+    Some(Finding::new(Mistake::ObjectFingerprint, function).with("part", object))
 }
 
 /// Returns whether `word` occurs without a letter or a digit next to it.
-fn has_word(text: &str, word: &str) -> bool {
+pub(crate) fn has_word(text: &str, word: &str) -> bool {
     // Occurrences may overlap, so `match_indices` would miss some.
     text.contains(word)
         && text.char_indices().any(|(start, _)| {
@@ -137,9 +112,9 @@ fn find_object<'a>(text: &'a str, form: &str) -> Option<&'a str> {
     })
 }
 
-/// The function that was the first to use each of the latest keys. Keys and identities are kept only as hashes.
+/// The function that was the first to be declared with each form of a key. Forms and identities are kept only as hashes.
 #[derive(Debug, Default)]
-pub struct RecentKeys {
+pub struct Declarations {
     users: HashMap<u64, User>,
     oldest_first: VecDeque<u64>,
 }
@@ -150,22 +125,19 @@ struct User {
     label: String,
 }
 
-impl RecentKeys {
-    /// Records the use of a key, and finds another function that has used it with the same `client`.
-    pub fn check(&mut self, client: i64, key: &str, function: Function<'_>) -> Option<Finding> {
-        let key = hash((client, key));
+impl Declarations {
+    /// Records a declaration, and finds another function with the same keys. `form` is equal for two that compute them alike.
+    pub fn check(&mut self, form: &str, function: Function<'_>) -> Option<Finding> {
+        let key = hash(form);
         let identity = hash(function.identity);
         match self.users.entry(key) {
             Entry::Occupied(first) if first.get().identity == identity => None,
             Entry::Occupied(first) => {
-                let other = first.get();
-                let place = format!("{} {}", identity.min(other.identity), identity.max(other.identity));
-                let finding = Finding::new(Mistake::SharedKey, function).with("other", &other.label);
-                Some(Finding { place, ..finding })
+                Some(Finding::new(Mistake::SharedKey, function).with("other", &first.get().label))
             }
             Entry::Vacant(entry) => {
                 entry.insert(User { identity, label: function.label.to_owned() });
-                if self.oldest_first.len() == REMEMBERED_KEYS
+                if self.oldest_first.len() == REMEMBERED_FORMS
                     && let Some(oldest) = self.oldest_first.pop_front()
                 {
                     self.users.remove(&oldest);
@@ -173,14 +145,6 @@ impl RecentKeys {
                 self.oldest_first.push_back(key);
                 None
             }
-        }
-    }
-
-    /// Lets any function use a key whose result has been removed.
-    pub fn forget(&mut self, client: i64, key: &str) {
-        let key = hash((client, key));
-        if self.users.remove(&key).is_some() {
-            self.oldest_first.retain(|other| *other != key);
         }
     }
 }

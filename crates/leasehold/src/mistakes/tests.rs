@@ -1,6 +1,6 @@
 use leasehold_core::Code;
 
-use super::keys::{Argument, Finding, Function, RecentKeys, Words};
+use super::keys::{Declarations, Finding, Function, Words};
 use super::*;
 
 const PYTHON: Words<'_> = Words { absent: &["None"], object: None };
@@ -14,9 +14,14 @@ fn text(finding: Option<Finding>) -> String {
     finding.mistake.warning(None, &details).unwrap()
 }
 
+fn situation<'a>(moment: Moment, is_strict: bool, vetoes: &'a [&'a CommitVeto]) -> Situation<'a> {
+    Situation { moment, is_strict, is_in_plain_work: false, vetoes }
+}
+
 #[test]
-fn codes_and_names_are_unique_and_no_error_has_such_a_code() {
-    assert!(Mistake::ALL.windows(2).all(|pair| pair[0].code() < pair[1].code()));
+fn codes_are_in_order_and_names_are_unique_and_no_error_has_such_a_code() {
+    let rank = |mistake: Mistake| (mistake.code(), mistake.outcome() != Outcome::Refusal);
+    assert!(Mistake::ALL.windows(2).all(|pair| rank(pair[0]) < rank(pair[1])));
     assert!(Code::ALL.iter().all(|code| !(500..600).contains(&code.number())));
     for mistake in Mistake::ALL {
         assert!((500..600).contains(&mistake.code().number()));
@@ -87,52 +92,28 @@ fn a_harmless_key_has_no_absent_part() {
 #[test]
 fn a_fingerprint_may_have_an_absent_part_but_no_object() {
     let check = |fingerprint| text(keys::check_fingerprint(fingerprint, CHARGE, NODE));
-    assert!(check("undefined").contains("charge is undefined, which matches every request"));
+    assert_eq!(check("undefined"), "");
     assert!(check("17:[object FormData]").contains("charge has \"[object FormData]\""));
     assert_eq!(check("17:undefined"), "");
 }
 
 #[test]
-fn arguments_run_together_only_if_the_key_lacks_one_of_them() {
-    let rows = [
-        ("charge:721", ["7", "21"], true),
-        ("charge:217", ["7", "21"], true),
-        ("charge:28", ["7", "21"], true),
-        ("charge:annbob", ["ann", "bob"], true),
-        ("charge:7:21", ["7", "21"], false),
-        ("charge:7:0", ["7", "0"], false),
-        ("v28:1721", ["7", "21"], false),
-        ("charge:7", ["7", ""], false),
-        ("ba:a:a:x:a:ax", ["a:a", "x"], false),
-    ];
-    for (key, values, is_mistake) in rows {
-        let arguments = values.map(|value| Argument { text: value.to_owned(), number: value.parse().ok() });
-        assert_eq!(keys::check_arguments(key, CHARGE, &arguments).is_some(), is_mistake, "{key}");
-    }
+fn two_declarations_must_not_have_one_form() {
+    let mut declarations = Declarations::default();
+    assert!(declarations.check("k", CHARGE).is_none());
+    assert!(declarations.check("k", CHARGE).is_none());
+    assert!(declarations.check("other", REFUND).is_none());
+    assert!(text(declarations.check("k", REFUND)).starts_with("charge and refund use the same key"));
 }
 
 #[test]
-fn two_functions_share_a_key_only_on_one_client_and_until_it_is_forgotten() {
-    let mut recent = RecentKeys::default();
-    assert!(recent.check(1, "k", CHARGE).is_none());
-    assert!(recent.check(1, "k", CHARGE).is_none());
-    assert!(recent.check(2, "k", REFUND).is_none());
-    let first = recent.check(1, "k", REFUND).unwrap();
-    let reversed = recent.check(2, "k", CHARGE).unwrap();
-    assert_eq!(first.place, reversed.place);
-    assert!(text(Some(first)).starts_with("charge and refund use the same key"));
-    recent.forget(1, "k");
-    assert!(recent.check(1, "k", REFUND).is_none());
-}
-
-#[test]
-fn only_the_latest_keys_are_remembered() {
-    let mut recent = RecentKeys::default();
-    for key in 0..=1024 {
-        assert!(recent.check(1, &key.to_string(), CHARGE).is_none());
+fn only_the_latest_forms_are_remembered() {
+    let mut declarations = Declarations::default();
+    for form in 0..=1024 {
+        assert!(declarations.check(&form.to_string(), CHARGE).is_none());
     }
-    assert!(recent.check(1, "1", REFUND).is_some());
-    assert!(recent.check(1, "0", REFUND).is_none());
+    assert!(declarations.check("1", REFUND).is_some());
+    assert!(declarations.check("0", REFUND).is_none());
 }
 
 #[test]
@@ -160,7 +141,7 @@ fn a_strict_client_gets_an_error_only_while_that_cannot_repeat_work() {
     ];
     for (moment, vetoes, is_error) in rows {
         let report =
-            |is_strict| Mistake::SharedKey.report(Situation { moment, is_strict, vetoes }, None, &[]);
+            |is_strict| Mistake::OtherConnection.report(situation(moment, is_strict, vetoes), None, &[]);
         assert_eq!(report(true).is_err(), is_error, "{moment:?} {vetoes:?}");
         assert!(report(false).unwrap().is_some());
     }
@@ -170,7 +151,7 @@ fn a_strict_client_gets_an_error_only_while_that_cannot_repeat_work() {
 fn an_error_comes_every_time_and_leaves_the_place_its_warning() {
     let warned = Warned::<1>::new();
     let place = Some(warned.place("a.py:1"));
-    let report = |is_strict| Mistake::SharedKey.report(Situation::before_work(is_strict), place, &[]);
+    let report = |is_strict| Mistake::OtherConnection.report(Situation::before_work(is_strict), place, &[]);
     let error = report(true).unwrap_err();
     assert_eq!(report(false), Ok(Some(error.message.clone())));
     assert_eq!(report(false), Ok(None));
@@ -180,7 +161,8 @@ fn an_error_comes_every_time_and_leaves_the_place_its_warning() {
 #[test]
 fn a_transaction_keeps_its_first_error() {
     let veto = CommitVeto::default();
-    let situation = Situation { moment: Moment::During, is_strict: true, vetoes: &[&veto] };
+    let vetoes = [&veto];
+    let situation = situation(Moment::During, true, &vetoes);
     assert_eq!(veto.check(), Ok(()));
     let first = Mistake::OtherConnection.refuse(situation, &[]);
     Mistake::StaleObject.refuse(situation, &[]).unwrap_err();
@@ -188,9 +170,29 @@ fn a_transaction_keeps_its_first_error() {
 }
 
 #[test]
-fn what_is_inferred_from_a_context_gets_an_error_but_no_warning() {
-    for mistake in [Mistake::InferredJoin, Mistake::InferredScope] {
-        assert_eq!(mistake.report(Situation::before_work(false), None, &[]), Ok(None));
-        mistake.report(Situation::before_work(true), None, &[]).unwrap_err();
+fn a_refusal_needs_no_strict_and_before_the_work_it_stops_no_commit() {
+    let around = CommitVeto::default();
+    let vetoes = [&around];
+    let situation = Situation { is_in_plain_work: true, ..situation(Moment::Before, false, &vetoes) };
+    for mistake in Mistake::ALL {
+        let code = mistake.report(situation, None, &[]).err().map(|error| error.code);
+        assert_eq!(code, (mistake.outcome() == Outcome::Refusal).then_some(mistake.code()));
     }
+    assert_eq!(around.check(), Ok(()));
+}
+
+#[test]
+fn a_refusal_during_the_work_stops_only_the_innermost_open_transaction() {
+    let [outer, inner, ended] = [(); 3].map(|()| CommitVeto::default());
+    ended.end();
+    let refused =
+        Mistake::StaleObject.refuse(situation(Moment::During, false, &[&outer, &inner, &ended]), &[]);
+    assert!(refused.is_err());
+    assert_eq!([outer.check(), inner.check(), ended.check()], [Ok(()), refused, Ok(())]);
+}
+
+#[test]
+fn strict_lets_work_without_db_finish() {
+    let situation = Situation { is_in_plain_work: true, ..Situation::before_work(true) };
+    assert!(Mistake::IgnoredOption.report(situation, None, &[]).unwrap().is_some());
 }

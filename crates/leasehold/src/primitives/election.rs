@@ -112,7 +112,8 @@ impl Election {
     /// # Ok(()) });
     /// ```
     pub async fn campaign(&self) -> Result<Term> {
-        Term::begin(self.lock.acquire().await?, &self.client)
+        // A term outlasts any transaction.
+        Term::begin(self.lock.clone().without_db().acquire().await?, &self.client)
     }
 
     /// Campaigns in a loop and calls `work` with each term.

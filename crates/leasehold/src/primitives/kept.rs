@@ -1,4 +1,4 @@
-//! Keeps the lock of a block inside `db` work until that work's transaction has ended.
+//! Keeps an exclusive lock inside `db` work until that work's transaction has ended.
 //!
 //! The [`machine`] has the rules. This module finds the transaction of a Rust future, and holds its leases.
 
@@ -9,18 +9,18 @@ pub(crate) mod machine;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{ConfigError, LockMode, LockName, Lost};
+use leasehold_core::{ConfigError, LockName, Lost};
 use tokio::sync::Notify;
 
 use self::machine::{BlockId, KeptLocks, TransactionId};
 use crate::client::Client;
-use crate::lease::{Lease, check_all};
+use crate::lease::{Lease, check_all, confirm_all};
 use crate::mistakes::{CommitVeto, Mistake, Moment, Situation};
 
 thread_local! {
@@ -31,10 +31,8 @@ thread_local! {
 /// What an acquire is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// The user releases the lease.
-    Handle,
-    /// The block of a lock without `db`.
-    Block,
+    /// A lock without `db`, whether a block or the user releases its lease.
+    Plain,
     /// The block of a lock that joins the transaction.
     Joined,
 }
@@ -48,6 +46,10 @@ pub(crate) struct Kept {
     shared: Arc<Shared>,
     /// Views of the leases whose loss rolls the transaction back, by their address.
     watched: Mutex<BTreeMap<usize, Lease>>,
+    /// Views of those that have no fence, so that only the store can tell whether they were broken.
+    unfenced: Mutex<BTreeMap<usize, Lease>>,
+    /// Whether the transaction goes on reading the data of its first read, whatever it locks later.
+    has_snapshot: AtomicBool,
     pub(crate) veto: Arc<CommitVeto>,
     /// The vetoes of the transactions whose work this one is in.
     outer_vetoes: OnceLock<Vec<Arc<CommitVeto>>>,
@@ -98,6 +100,8 @@ impl Kept {
             outer,
             shared,
             watched: Mutex::default(),
+            unfenced: Mutex::default(),
+            has_snapshot: AtomicBool::new(false),
             veto: Arc::default(),
             outer_vetoes: OnceLock::new(),
         }
@@ -142,12 +146,34 @@ impl Kept {
         watched.entry(Arc::as_ptr(lease.shared()).addr()).or_insert_with(|| lease.view());
     }
 
+    /// Like [`watch`](Self::watch), for the lease of a lock without `db`.
+    pub(crate) fn watch_unfenced(&self, lease: &Lease) {
+        self.watch(lease);
+        let mut unfenced = self.unfenced.lock().ignore_poison();
+        unfenced.entry(Arc::as_ptr(lease.shared()).addr()).or_insert_with(|| lease.view());
+    }
+
+    /// Asks the store about the leases without a fence, so that [`check`](Self::check) knows of a break.
+    pub(crate) async fn confirm(&self) {
+        let unfenced: Vec<_> = self.unfenced.lock().ignore_poison().values().map(Lease::view).collect();
+        drop(confirm_all(&unfenced).await);
+    }
+
+    pub(crate) fn note_snapshot(&self) {
+        self.has_snapshot.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether work under a lock without `db` could read data from before that lock.
+    pub(crate) fn has_snapshot(&self) -> bool {
+        self.has_snapshot.load(Ordering::Relaxed)
+    }
+
     /// Fails if one of the leases is lost.
     pub(crate) fn check(&self) -> Result<(), Lost> {
         check_all(self.watched.lock().ignore_poison().values())
     }
 
-    /// Fails if a mistake in the transaction's work is an error. Neither the transaction nor an outer one can then commit.
+    /// Fails if a mistake in the transaction's work is an error. The transaction then cannot commit.
     pub(crate) fn refuse(
         &self,
         lease: &Lease,
@@ -156,21 +182,10 @@ impl Kept {
     ) -> Result<(), ConfigError> {
         let vetoes: Vec<_> = self.vetoes().map(Arc::as_ref).collect();
         let is_strict = lease.client().shared.is_strict;
-        mistake.refuse(Situation { moment: Moment::During, is_strict, vetoes: &vetoes }, details)
-    }
-
-    /// Reports that the transaction keeps a lock without `db`.
-    pub(crate) fn report_kept(&self, lease: &Lease) {
-        self.report(lease, Mistake::KeptWithoutDb, &[]);
-    }
-
-    /// Makes the commit fail for the mistake of an inner lock, or else warns of it once for each client.
-    fn report(&self, lease: &Lease, mistake: Mistake, details: &[(&str, &str)]) {
-        if self.refuse(lease, mistake, details).is_ok()
-            && let Some(text) = mistake.warning(Some(lease.client().warned.place("anywhere")), details)
-        {
-            tracing::warn!(target: "leasehold::db", name = %lease.name(), "{text}");
-        }
+        mistake.refuse(
+            Situation { moment: Moment::During, is_strict, is_in_plain_work: false, vetoes: &vetoes },
+            details,
+        )
     }
 
     /// Releases the leases that it has kept. The transaction has ended, so a failure is only logged.
@@ -223,20 +238,7 @@ impl Drop for Entered {
     }
 }
 
-/// Reports that the transaction whose work is being polled keeps a lock without `db`.
-pub(crate) fn warn_of_kept(lease: &Lease) {
-    if let Some(kept) = current() {
-        kept.report_kept(lease);
-    }
-}
-
-/// Reports a block inside `db` work whose exclusive lock the transaction cannot keep.
-pub(crate) fn warn_unless_kept(leases: &[&Lease]) {
-    let Some(kept) = current() else { return };
-    for lease in leases {
-        if !lease.is_lent() && lease.shared().mode() == LockMode::EXCLUSIVE {
-            let advice = "take it outside the work, or use a plain lock with the same db";
-            kept.report(lease, Mistake::ReleasedBeforeCommit, &[("advice", advice)]);
-        }
-    }
+/// Returns whether the future that is being polled is part of work with `db`.
+pub(crate) fn is_in_transaction() -> bool {
+    current().is_some()
 }

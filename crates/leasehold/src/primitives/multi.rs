@@ -92,6 +92,11 @@ impl LockAll {
         self.each(|lock| lock.ttl(ttl))
     }
 
+    /// See [`Lock::without_db`].
+    pub fn without_db(self) -> Self {
+        self.each(Lock::without_db)
+    }
+
     /// Sets [`Lock::grace`] for each lock. Defaults to a sixth of the TTL.
     pub fn grace(self, grace: Duration) -> Self {
         self.each(|lock| lock.grace(grace))
@@ -144,7 +149,7 @@ impl LockAll {
         let options = self.locks.iter().map(|lock| lock.options(no_wait)).collect::<Result<Vec<_>>>()?;
         let options = acquire::sorted(options);
         let wait = if let WaitMode::Wait(wait) = wait_mode { wait } else { None };
-        let leases = match Borrower::of(&self.client, &options, purpose, wait, None) {
+        let leases = match self.locks[0].borrower(&options, purpose, wait) {
             Some(borrower) => Box::pin(self.borrow(borrower, wait_mode)).await?,
             None => self.acquire_from_store(options, wait_mode).await?,
         };
@@ -206,7 +211,7 @@ impl LockAll {
     /// # });
     /// ```
     pub async fn acquire(&self) -> Result<LeaseSet> {
-        self.acquire_with(Purpose::Handle, WaitMode::Wait(None)).await
+        self.acquire_with(Purpose::Plain, WaitMode::Wait(None)).await
     }
 
     /// Acquires all the locks, waiting up to `wait` in total.
@@ -236,7 +241,7 @@ impl LockAll {
     /// # one.release().await });
     /// ```
     pub async fn acquire_within(&self, wait: Duration) -> Result<LeaseSet> {
-        self.acquire_with(Purpose::Handle, WaitMode::Wait(Some(wait))).await
+        self.acquire_with(Purpose::Plain, WaitMode::Wait(Some(wait))).await
     }
 
     /// Acquires the locks if all are free, and returns `None` otherwise.
@@ -249,7 +254,7 @@ impl LockAll {
     ///
     /// If the future is dropped, any leases that were granted are released in the background.
     pub async fn try_acquire(&self) -> Result<Option<LeaseSet>> {
-        match self.acquire_with(Purpose::Handle, WaitMode::Try { identify_holder: false }).await {
+        match self.acquire_with(Purpose::Plain, WaitMode::Try { identify_holder: false }).await {
             Ok(leases) => Ok(Some(leases)),
             Err(Error::Busy(_)) => Ok(None),
             Err(error) => Err(error),
@@ -267,7 +272,7 @@ impl LockAll {
     ///
     /// Same as [`try_acquire`](Self::try_acquire).
     pub async fn attempt(&self) -> Result<LeaseSet> {
-        self.acquire_with(Purpose::Handle, WaitMode::Try { identify_holder: true }).await
+        self.acquire_with(Purpose::Plain, WaitMode::Try { identify_holder: true }).await
     }
 
     /// Acquires all the locks, runs `work`, and releases them. If any lease is lost, `work` is cancelled by
@@ -292,7 +297,7 @@ impl LockAll {
     /// # Ok(()) });
     /// ```
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&LeaseSet) -> T) -> Result<T> {
-        run_under(self.acquire_with(Purpose::Block, WaitMode::Wait(None)).await?, work).await
+        run_under(self.acquire_with(Purpose::Plain, WaitMode::Wait(None)).await?, work).await
     }
 
     /// Like [`run`](Self::run), but waits up to `wait` for the locks.
@@ -305,7 +310,7 @@ impl LockAll {
     ///
     /// Same as [`run`](Self::run).
     pub async fn run_within<T>(&self, wait: Duration, work: impl AsyncFnOnce(&LeaseSet) -> T) -> Result<T> {
-        run_under(self.acquire_for(Purpose::Block, wait).await?, work).await
+        run_under(self.acquire_for(Purpose::Plain, wait).await?, work).await
     }
 
     /// Like [`run`](Self::run), but skips `work` if any lock is busy.
@@ -318,7 +323,7 @@ impl LockAll {
     ///
     /// Same as [`run`](Self::run).
     pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&LeaseSet) -> T) -> Result<Outcome<T>> {
-        match self.acquire_with(Purpose::Block, WaitMode::Try { identify_holder: true }).await {
+        match self.acquire_with(Purpose::Plain, WaitMode::Try { identify_holder: true }).await {
             Ok(leases) => run_under(leases, work).await.map(Outcome::Ran),
             Err(Error::Busy(busy)) => Ok(Outcome::Skipped(busy)),
             Err(error) => Err(error),

@@ -44,6 +44,7 @@ pub struct Lock {
     anchored: bool,
     pub(crate) releases_in_background: bool,
     is_job: bool,
+    pub(crate) is_without_db: bool,
     has_fallback: bool,
     pub(crate) marker_check: Option<Arc<MarkerCheck>>,
     lock_delay: LockDelay,
@@ -84,6 +85,7 @@ impl Lock {
             anchored: false,
             releases_in_background: false,
             is_job: false,
+            is_without_db: false,
             has_fallback: false,
             marker_check: None,
             lock_delay: LockDelay::NONE,
@@ -127,6 +129,12 @@ impl Lock {
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
         self.clear_cache()
+    }
+
+    /// Says that the lock is unrelated to the work with [`db`](crate::db) around it. Its lease then ends at its own release.
+    /// Otherwise an exclusive lock inside such work is held until the transaction ends.
+    pub fn without_db(self) -> Self {
+        Self { is_without_db: true, ..self }
     }
 
     /// Sets how long before expiry the lease becomes endangered if renewals are failing. Defaults to a sixth
@@ -299,10 +307,23 @@ impl Lock {
         let options = self.cached_options(no_wait)?;
         let scope = self.scope.as_ref();
         let locks = std::slice::from_ref(&options);
-        match Borrower::of(&self.client, locks, purpose, wait, self.scope_id()) {
+        match self.borrower(locks, purpose, wait) {
             Some(borrower) => Box::pin(self.borrow(borrower, identify_holder)).await,
             None => self.acquire_from_store(options, wait, scope, identify_holder).await,
         }
+    }
+
+    /// Returns the steps of an acquire of `locks`, if this lock has a part in the work with `db` that is being polled.
+    pub(crate) fn borrower(
+        &self,
+        locks: &[Arc<AcquireOptions>],
+        purpose: Purpose,
+        wait: Option<Duration>,
+    ) -> Option<Box<Borrower>> {
+        if self.is_without_db && purpose == Purpose::Plain {
+            return None;
+        }
+        Borrower::of(&self.client, locks, purpose, wait, self.scope_id())
     }
 
     /// Acquires the lock inside `db` work.
@@ -324,7 +345,7 @@ impl Lock {
         identify_holder: bool,
     ) -> Result<Lease> {
         if !self.is_job && self.client.shared.enclosing.may_hold(&options.name) {
-            Box::pin(outer::report_if_held(&self.client, &options.name)).await?;
+            Box::pin(outer::refuse_if_held(&self.client, &options.name)).await?;
         }
         let mut lease = match scope {
             // Boxed to keep the future small for callers that use no scope.
@@ -361,7 +382,7 @@ impl Lock {
     /// # Ok(()) });
     /// ```
     pub async fn acquire(&self) -> Result<Lease> {
-        self.acquire_with(Purpose::Handle, None, false, false).await
+        self.acquire_with(Purpose::Plain, None, false, false).await
     }
 
     /// Acquires the lock, waiting up to `wait`.
@@ -395,7 +416,7 @@ impl Lock {
     /// # first.release().await });
     /// ```
     pub async fn acquire_within(&self, wait: Duration) -> Result<Lease> {
-        self.acquire_with(Purpose::Handle, Some(wait), false, true).await
+        self.acquire_with(Purpose::Plain, Some(wait), false, true).await
     }
 
     /// Acquires the lock if it is free, and returns `None` otherwise. Makes one attempt and does not join the
@@ -409,7 +430,7 @@ impl Lock {
     ///
     /// If the future is dropped, any lease that was granted is released in the background.
     pub async fn try_acquire(&self) -> Result<Option<Lease>> {
-        match self.acquire_with(Purpose::Handle, None, true, false).await {
+        match self.acquire_with(Purpose::Plain, None, true, false).await {
             Ok(lease) => Ok(Some(lease)),
             Err(Error::Busy(_)) => Ok(None),
             Err(error) => Err(error),
@@ -426,7 +447,7 @@ impl Lock {
     ///
     /// Same as [`try_acquire`](Self::try_acquire).
     pub async fn attempt(&self) -> Result<Lease> {
-        self.acquire_with(Purpose::Handle, None, true, true).await
+        self.acquire_with(Purpose::Plain, None, true, true).await
     }
 
     /// Acquires the lock, runs `work`, and releases the lock. If the lease is lost, `work` is cancelled by
@@ -458,7 +479,7 @@ impl Lock {
     /// # Ok(()) });
     /// ```
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Lease) -> T) -> Result<T> {
-        run_under(self.acquire_with(Purpose::Block, None, false, false).await?, work).await
+        run_under(self.acquire_with(Purpose::Plain, None, false, false).await?, work).await
     }
 
     /// Like [`run`](Self::run), but waits up to `wait` for the lock.
@@ -471,7 +492,7 @@ impl Lock {
     ///
     /// Same as [`run`](Self::run).
     pub async fn run_within<T>(&self, wait: Duration, work: impl AsyncFnOnce(&Lease) -> T) -> Result<T> {
-        run_under(self.acquire_with(Purpose::Block, Some(wait), false, true).await?, work).await
+        run_under(self.acquire_with(Purpose::Plain, Some(wait), false, true).await?, work).await
     }
 
     /// Like [`run`](Self::run), but skips `work` if the lock is busy.
@@ -484,7 +505,7 @@ impl Lock {
     ///
     /// Same as [`run`](Self::run).
     pub async fn try_run<T>(&self, work: impl AsyncFnOnce(&Lease) -> T) -> Result<Outcome<T>> {
-        match self.acquire_with(Purpose::Block, None, true, true).await {
+        match self.acquire_with(Purpose::Plain, None, true, true).await {
             Ok(lease) => run_under(lease, work).await.map(Outcome::Ran),
             Err(Error::Busy(busy)) => Ok(Outcome::Skipped(busy)),
             Err(error) => Err(error),

@@ -12,7 +12,6 @@ use crate::engine::shared::nesting::RunGuard;
 use crate::engine::state::caller::TaskId;
 use crate::lease::set::LeaseSet;
 use crate::lease::{Lease, span};
-use crate::primitives::kept;
 use crate::primitives::pair::LeasePair;
 
 /// The result of [`Lock::try_run`](crate::Lock::try_run).
@@ -65,7 +64,6 @@ impl LeaseGroup for LeasePair {
 
 /// Runs `work` until it finishes or a lease is lost, then releases the leases.
 pub(crate) async fn run_under<P: LeaseGroup, T>(group: P, work: impl AsyncFnOnce(&P) -> T) -> Result<T> {
-    kept::warn_unless_kept(&group.leases());
     let value = work_under(&group.leases(), work(&group)).await?;
     release_after_run(group).await?;
     Ok(value)

@@ -84,7 +84,7 @@ fn statements() -> Vec<(&'static str, Effect)> {
 fn each_statement_has_its_effect_in_every_dialect() {
     for (sql, effect) in statements() {
         for dialect in DIALECTS {
-            assert_eq!(Effects::of(sql, dialect).0, std::slice::from_ref(&effect), "{sql} in {dialect:?}");
+            assert_eq!(Effects::of(sql, dialect).each, std::slice::from_ref(&effect), "{sql} in {dialect:?}");
         }
     }
 }
@@ -120,7 +120,7 @@ fn comments_and_quotes_follow_the_dialect() {
         (Sqlite, r"SELECT '\'; COMMIT", &[Read, COMMIT]),
     ];
     for (dialect, sql, effects) in cases {
-        assert_eq!(Effects::of(sql, *dialect).0, *effects, "{sql} in {dialect:?}");
+        assert_eq!(Effects::of(sql, *dialect).each, *effects, "{sql} in {dialect:?}");
     }
 }
 
@@ -145,11 +145,52 @@ fn only_a_plain_statement_by_itself_can_become_a_savepoint() {
 }
 
 #[test]
+fn a_commit_counts_after_a_routine_and_its_end_does_not() {
+    for (dialect, routine) in [
+        (Postgres, "CREATE FUNCTION f() RETURNS int AS $$ BEGIN RETURN 1; END $$ LANGUAGE plpgsql"),
+        (
+            Postgres,
+            "CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT 1; SELECT CASE WHEN true THEN 2 END; END",
+        ),
+        (Postgres, "CREATE PROCEDURE p() BEGIN ATOMIC END"),
+        (Postgres, "CREATE TRIGGER a AFTER INSERT ON t EXECUTE FUNCTION f()"),
+        (Sqlite, "CREATE TRIGGER a AFTER INSERT ON t BEGIN SELECT 1; DELETE FROM u; END"),
+        (MySql, "BEGIN NOT ATOMIC SELECT 1; BEGIN SELECT 2; END; IF 1 THEN SELECT 3; END IF; END"),
+    ] {
+        assert_eq!(Effects::of(routine, dialect).control(), None, "{routine}");
+        let effects = Effects::of(&format!("{routine}; COMMIT"), dialect);
+        assert_eq!((effects.commits(), effects.control()), (true, Some(Control::Other)), "{routine}");
+    }
+}
+
+#[test]
+fn only_mysql_commits_at_ddl() {
+    for (sql, commits) in [
+        ("TRUNCATE t", true),
+        ("DELETE FROM t; /* next */ alter table t ADD n int", true),
+        ("CREATE OR REPLACE VIEW v AS SELECT 1", true),
+        ("CREATE PROCEDURE p() BEGIN SELECT 1; END; COMMIT", true),
+        ("DROP TABLE t", true),
+        ("LOCK TABLES t WRITE", true),
+        ("OPTIMIZE LOCAL TABLE t", true),
+        ("CREATE TEMPORARY TABLE t (n int)", false),
+        ("CREATE OR REPLACE TEMPORARY TABLE t (n int)", false),
+        ("DROP TEMPORARY TABLE t", false),
+        ("DROP PREPARE p", false),
+        ("ANALYZE SELECT 1", false),
+        ("SELECT 'TRUNCATE t', truncate(1.5, 0)", false),
+    ] {
+        let found = DIALECTS.map(|dialect| Effects::of(sql, dialect).commits_implicitly());
+        assert_eq!(found, [false, commits, false], "{sql}");
+    }
+}
+
+#[test]
 fn an_inner_transaction_acts_on_one_savepoint() {
     let InnerTransaction { begin, commit, rollback } = InnerTransaction::new(7);
     let effects = Effects::of(&format!("{begin}; {rollback}; {commit}"), Postgres);
     let name = "leasehold_inner_7";
-    assert_eq!(effects.0, [set(name), roll_back_to(name), Effect::ReleaseSavepoint]);
+    assert_eq!(effects.each, [set(name), roll_back_to(name), Effect::ReleaseSavepoint]);
 }
 
 #[test]
@@ -206,7 +247,7 @@ fn case_comments_and_neighbours_do_not_change_what_a_statement_does() {
             expected.push(effect.clone());
         }
         for dialect in DIALECTS {
-            assert_eq!(Effects::of(&sql, dialect).0, expected, "seed {seed}: {sql} in {dialect:?}");
+            assert_eq!(Effects::of(&sql, dialect).each, expected, "seed {seed}: {sql} in {dialect:?}");
         }
     }
 }

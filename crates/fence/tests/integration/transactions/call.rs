@@ -116,9 +116,8 @@ impl Holder for Leases {
         if self.is_kept_lost { Err(Lost::new(LostReason::Expired)) } else { Ok(()) }
     }
 
-    fn check_schema(&self, schema: &Schema) -> Result<(), Error> {
+    fn note_schema(&self, schema: &Schema) {
         self.schemas.lock().unwrap().push(schema.clone());
-        Ok(())
     }
 
     fn check_schema_change(&self, first: &str, second: &str) -> Result<(), Error> {

@@ -30,8 +30,7 @@ pub(super) async fn holder_learns_the_schema_and_its_table(place: &Place, keys: 
     let second = schema_of_call(db, keys, "b").await;
     let own = schema_of_call(db, keys, "own").await;
     assert_eq!([&first.name, &second.name, &own.name], ["a", "b", "own"]);
-    assert_eq!(first.table, second.table);
-    assert_ne!(first.table, own.table);
+    assert_eq!([first.has_own_table, second.has_own_table, own.has_own_table], [false, false, true]);
 
     db.run("SET search_path = a, public").await;
     let mut call = Call::new(Kind::Call, &keys.fresh(), false, db);

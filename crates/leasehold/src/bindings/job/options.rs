@@ -34,6 +34,7 @@ pub trait Value {
 
 /// The options of a job, as the caller wrote them.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 #[expect(missing_docs, reason = "the methods of `Job` with the same names describe them")]
 pub struct Options {
     pub period: Option<String>,
@@ -60,6 +61,7 @@ pub struct Options {
     pub first_try: FirstTry,
     /// Whether the work will run in a [`Transaction`](crate::bindings::db::Transaction).
     pub db: bool,
+    pub verbatim: bool,
     /// The options of the job's lock.
     pub lock: Vec<Setting>,
 }
@@ -87,6 +89,7 @@ impl Options {
             "is_listed" => self.is_listed = value.flag()?,
             "shedlock" => self.is_shedlock = value.flag()?,
             "db" => self.db = value.flag()?,
+            "verbatim" => self.verbatim = value.flag()?,
             "ttl" => self.lock.push(Setting::Ttl(value.duration()?)),
             "lock_at_least" => self.lock.push(Setting::AtLeast(value.duration()?)),
             "note" => self.lock.push(Setting::Note(value.text()?)),

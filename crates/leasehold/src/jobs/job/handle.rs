@@ -18,7 +18,7 @@ use crate::jobs::run::job_run::JobRun;
 use crate::jobs::run::started::{FollowUp, Started};
 use crate::jobs::settings::JobOptions;
 use crate::markers::OnceSpec;
-use crate::mistakes::Mistake;
+use crate::mistakes::{Mistake, keys};
 use crate::primitives::mutex::Lock;
 use crate::primitives::run::work_under;
 
@@ -42,6 +42,9 @@ pub struct Job {
     pub(crate) enclosing: Option<Box<Enclosing>>,
     /// Whether its work will run in a transaction with `db`.
     pub(crate) uses_db: bool,
+    /// Why its key is refused, unless it `is_verbatim`.
+    pub(crate) key_refusal: Option<Box<ConfigError>>,
+    pub(crate) is_verbatim: bool,
     /// How late its schedule may start a firing.
     pub(crate) catch_up: Duration,
     pub(crate) stop: Option<StopHandle>,
@@ -154,6 +157,8 @@ impl Job {
             options: Ok(JobOptions::default()),
             enclosing: None,
             uses_db: false,
+            key_refusal: None,
+            is_verbatim: false,
             catch_up: Duration::ZERO,
             stop: None,
             stop_grace: None,
@@ -185,13 +190,27 @@ impl Job {
     ///
     /// `period` is `hourly`, `daily`, `weekly`, `monthly`, a duration such as `15m`, or a cron expression such as
     /// `30 2 * * 1-5`, or `0 30 2 * * MON-FRI` with seconds. Like cron, each run determines the current period from this host's wall clock.
-    pub fn period(self, period: impl AsRef<str>) -> Self {
+    pub fn period(mut self, period: impl AsRef<str>) -> Self {
+        self.key_refusal = None;
         self.with(|options| parse_period(period.as_ref(), "daily").map(|spec| options.once = Some(spec)))
     }
 
     /// Skips the job once it has succeeded for this key, such as the version of a migration. It replaces a period.
-    pub fn key(self, key: impl AsRef<str>) -> Self {
+    pub fn key(mut self, key: impl AsRef<str>) -> Self {
+        self.key_refusal = keys::refusal_of_key(key.as_ref(), "a job").map(Box::new);
         self.with(|options| OnceSpec::key(key.as_ref()).map(|spec| options.once = Some(spec)))
+    }
+
+    /// Takes the key as it is. Otherwise a key is refused that looks like a template, ends with a colon, or has `None` as a
+    /// part, because different work would share it.
+    pub fn verbatim(self) -> Self {
+        Self { is_verbatim: true, ..self }
+    }
+
+    /// Says that this is unrelated to the work with `db` around it, because its effect is outside that database.
+    /// A rollback of that work then leaves it done. Without this, [`run`](Self::run) is refused inside such work.
+    pub fn without_db(self) -> Self {
+        self.with_lock(Lock::without_db)
     }
 
     /// Sets the time zone of the period, such as `Europe/Berlin`, or `local` for the host's zone. Defaults to UTC, or to

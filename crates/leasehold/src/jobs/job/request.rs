@@ -18,6 +18,7 @@ use crate::jobs::run::started::{FollowUp, Started};
 use crate::jobs::settings::{JobOptions, JobSettings, lock_mode};
 use crate::lease::outer::{self, OuterLease};
 use crate::mistakes::Mistake;
+use crate::primitives::kept;
 use crate::primitives::mutex::Lock;
 
 impl Job {
@@ -84,6 +85,7 @@ impl Job {
 
     /// Takes the job's locks, or returns why it must not run.
     pub(crate) async fn begin(&self) -> Result<ControlFlow<Skip, JobRun>> {
+        self.check_outside_transaction()?;
         let file = self.file();
         self.begin_as(self.spec(&file)?, &file).await
     }
@@ -95,25 +97,42 @@ impl Job {
         file: &LockSettings,
     ) -> Result<ControlFlow<Skip, JobRun>> {
         let mut lock = self.primary_lock(&spec, file)?;
-        if let Some(once) = &spec.settings().once {
-            let report = |advice: &str| {
-                self.client.client.report_before_work(Mistake::MisreadPeriod, &[("advice", advice)])
-            };
-            if let Some(advice) = once.spec.lookalike_warning() {
-                let warning = report(&advice)?;
-                tracing::warn!(target: "leasehold::job", name = %lock.full_name()?, "{warning}");
-            }
-            if let Some(advice) = once.spec.template_warning() {
-                let warning = report(&advice)?;
-                tracing::warn!(target: "leasehold::job", name = %lock.full_name()?, "{warning}");
-            }
-        }
+        self.check_key(&spec)?;
         let mut borrowed = None;
         if let Some(outer) = self.find_outer().await? {
             (spec, lock) = self.within(&outer, spec)?;
             borrowed = Some(Box::pin(outer.borrow(&self.client, &self.name)).await?);
         }
         begin(&self.client, Requested::new(spec), &lock, borrowed, self.stopper()).await
+    }
+
+    /// Refuses a key that would make different work count as one, and warns of numbered weekdays.
+    fn check_key(&self, spec: &RunSpec) -> Result<()> {
+        let Some(once) = &spec.settings().once else { return Ok(()) };
+        if let Some(advice) = once.spec.weekday_warning() {
+            let warning =
+                self.client.client.report_before_work(Mistake::NumberedWeekday, &[("advice", &advice)])?;
+            tracing::warn!(target: "leasehold::job", name = %self.lock.full_name()?, "{warning}");
+        }
+        if self.is_verbatim {
+            return Ok(());
+        }
+        if let Some(refusal) = &self.key_refusal {
+            return Err(ConfigError::clone(refusal).into());
+        }
+        match once.spec.constant_warning().or_else(|| once.spec.template_warning()) {
+            Some(advice) => Err(Mistake::MisreadPeriod.refusal(&[("advice", &advice)]).into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses work without `db` inside work with it, whose rollback would leave this done.
+    pub(crate) fn check_outside_transaction(&self) -> Result<()> {
+        if self.uses_db || self.lock.is_without_db || !kept::is_in_transaction() {
+            return Ok(());
+        }
+        let advice = "for an effect outside the database, add without_db(); for a write, use run_in with the work's db";
+        Err(Mistake::DoneBeforeCommit.refusal(&[("name", &self.name), ("advice", advice)]).into())
     }
 
     /// Stands by for the attempt that follows a run of this caller. Returns `None` if that run's outcome stands: no attempt

@@ -11,11 +11,12 @@ use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{Error, LockMode, QueuePolicy, Result};
 
 use super::machine::{self, Answer, BlockId, Request, Wait};
-use super::{Kept, Purpose, Shared, current, next_id, warn_of_kept};
+use super::{Kept, Purpose, Shared, current, next_id};
 use crate::client::Client;
 use crate::engine::options::AcquireOptions;
 use crate::engine::state::caller::Caller;
 use crate::lease::{Lease, check_all};
+use crate::mistakes::Mistake;
 
 /// Rust cannot tell whether two connections have the same fence, so all count as one, and the database decides.
 const ANY_CONNECTION: u64 = 1;
@@ -82,7 +83,6 @@ impl Borrower {
             wait: Wait::of(wait, purpose == Purpose::Joined),
             ttl: first.ttl,
         };
-        let purpose = if request.is_exclusive { purpose } else { Purpose::Handle };
         let block = Arc::new(Block { id: request.block, shared: kept.shared.clone() });
         Some(Box::new(Self {
             kept,
@@ -107,6 +107,7 @@ impl Borrower {
             match answer {
                 Answer::Borrow => return Ok(None),
                 Answer::Acquire { names, wait, in_scope } => {
+                    self.check_snapshot(&names)?;
                     let mut locks = self.locks.clone();
                     locks.retain(|lock| names.iter().any(|name| name == lock.name.as_str()));
                     // A try makes one attempt in any case, and must fail as busy and not as a timeout.
@@ -134,6 +135,20 @@ impl Borrower {
             }
             self.waited = self.client.clock().now().since(started);
         }
+    }
+
+    fn is_unfenced(&self) -> bool {
+        self.purpose == Purpose::Plain && self.request.is_exclusive
+    }
+
+    /// Refuses a lock without `db` whose work could read data from before it. A lock with `db` asks its fence instead.
+    fn check_snapshot(&self, names: &[String]) -> Result<()> {
+        if !self.is_unfenced() || !self.kept.has_snapshot() {
+            return Ok(());
+        }
+        let advice = "for an effect outside the database, add without_db(); otherwise use run_in with the work's db, or \
+                      READ COMMITTED";
+        Err(Mistake::OldSnapshot.refusal(&[("name", &names.join(", ")), ("advice", advice)]).into())
     }
 
     /// Returns whether the future that is being polled is the work of an open block of one of the locks.
@@ -169,14 +184,14 @@ impl Borrower {
     /// names.
     pub(crate) fn lend(&self, mut acquired: Vec<Lease>) -> Result<Vec<Lease>> {
         let id = self.block.id;
-        if self.purpose == Purpose::Block {
-            acquired.iter().for_each(warn_of_kept);
+        if self.is_unfenced() {
+            acquired.iter().for_each(|lease| self.kept.watch_unfenced(lease));
         }
         let mut state = self.kept.shared.state.lock().ignore_poison();
-        if self.purpose != Purpose::Handle {
+        if self.request.is_exclusive {
             if !acquired.is_empty() {
                 state.machine.acquired(id);
-                state.leases.insert(id, std::mem::take(&mut acquired));
+                state.leases.insert(id, acquired.drain(..).map(Lease::for_lending).collect());
             }
             state.machine.keep(id, self.kept.id);
         }

@@ -112,8 +112,6 @@ pub enum Answer {
 pub enum Review {
     /// The block goes on waiting.
     GoOn,
-    /// The transaction has begun to keep a lease. The block cancels its wait, and starts it again with this limit.
-    Limit(Duration),
     /// Another block has got one of its names, which the transaction may keep. The block cancels its wait, leaves, and enters
     /// again.
     EnterAgain,
@@ -128,8 +126,6 @@ struct Lease {
     keys: Vec<Key>,
     /// False while its first block is asking the store.
     is_acquired: bool,
-    /// Whether that wait has a limit.
-    has_limit: bool,
     /// The machine's count of grants when the wait began, and later at this lease's own grant.
     grants: u64,
     blocks: BTreeSet<BlockId>,
@@ -196,13 +192,13 @@ impl KeptLocks {
 
     /// Returns the limit of an acquire by a caller inside these transactions.
     ///
-    /// Two transactions may each keep the lock that the other wants, and neither the store nor the database can see that. So
-    /// once a transaction keeps a lease, a wait without a limit ends after two TTLs.
+    /// A transaction may have a row or a lease that the lock's holder is waiting for, and neither the store nor the database can
+    /// see that. So inside an open transaction, a wait without a limit ends after two TTLs.
     pub fn wait_limit(&self, around: &[TransactionId], wait: Wait, ttl: Duration) -> Option<Duration> {
         match wait {
             Wait::Within(limit) => Some(limit),
             Wait::Joined => Some(default_limit(ttl)),
-            Wait::Unset if around.iter().any(|transaction| self.keeps_inner_lease(*transaction)) => {
+            Wait::Unset if around.iter().any(|transaction| !self.ended.contains(transaction)) => {
                 Some(default_limit(ttl))
             }
             Wait::Unset => None,
@@ -210,9 +206,7 @@ impl KeptLocks {
     }
 
     /// Decides whether the wait that [`Answer::Acquire`] has begun must change, after other blocks have got their leases.
-    ///
-    /// A reader keeps the limit with which its wait began, as do the locks that never enter the machine.
-    pub fn review(&mut self, request: &Request) -> Review {
+    pub fn review(&self, request: &Request) -> Review {
         let Some(own) = self.leases.get(&request.block).filter(|own| !own.is_acquired) else {
             return Review::GoOn;
         };
@@ -220,14 +214,7 @@ impl KeptLocks {
         if others.any(|other| other.is_acquired && other.grants > own.grants) {
             return Review::EnterAgain;
         }
-        if own.has_limit || !request.is_exclusive {
-            return Review::GoOn;
-        }
-        let Some(limit) = self.wait_limit(&request.around, request.wait, request.ttl) else {
-            return Review::GoOn;
-        };
-        self.leases.entry(request.block).and_modify(|own| own.has_limit = true);
-        Review::Limit(limit)
+        Review::GoOn
     }
 
     /// Notes that the store has granted what [`Answer::Acquire`] named.
@@ -369,35 +356,26 @@ impl KeptLocks {
         if request.is_exclusive {
             self.by_key.extend(missing.iter().map(|key| (key.clone(), request.block)));
         }
-        let names = self.add_own_lease(request.block, missing, wait);
+        let names = self.add_own_lease(request.block, missing);
         Answer::Acquire { names, wait, in_scope: true }
     }
 
     /// Sends a block to the store although one of its names is taken here, so that its error is the usual one.
     fn ask_for_all(&mut self, request: &Request, wait: Option<Duration>, in_scope: bool) -> Answer {
         self.blocks.insert(request.block, Block { request: request.clone(), leases: Vec::new() });
-        let names = self.add_own_lease(request.block, keys_of(request).collect(), wait);
+        let names = self.add_own_lease(request.block, keys_of(request).collect());
         Answer::Acquire { names, wait, in_scope }
     }
 
     /// Adds the lease that a block is about to acquire, and returns its names.
-    fn add_own_lease(&mut self, block: BlockId, keys: Vec<Key>, wait: Option<Duration>) -> Vec<String> {
+    fn add_own_lease(&mut self, block: BlockId, keys: Vec<Key>) -> Vec<String> {
         let names = keys.iter().map(|(_, name)| name.clone()).collect();
-        let has_limit = wait.is_some();
-        let lease =
-            Lease { keys, has_limit, grants: self.grants, blocks: [block].into(), ..Lease::default() };
+        let lease = Lease { keys, grants: self.grants, blocks: [block].into(), ..Lease::default() };
         self.leases.insert(block, lease);
         if let Some(entered) = self.blocks.get_mut(&block) {
             entered.leases.push(block);
         }
         names
-    }
-
-    /// Returns whether a transaction keeps a lease, besides that of the open block which has begun it.
-    fn keeps_inner_lease(&self, transaction: TransactionId) -> bool {
-        let has_begun_it =
-            |id| self.blocks.get(id).is_some_and(|block| !block.request.around.contains(&transaction));
-        self.by_keeper.get(&transaction).is_some_and(|kept| !kept.iter().all(has_begun_it))
     }
 
     /// Removes those of these leases that nobody needs, and returns the ones that were acquired.

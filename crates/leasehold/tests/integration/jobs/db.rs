@@ -1,5 +1,6 @@
 //! Work that commits exactly once, with its data in SQLite.
 
+mod defaults;
 mod nested;
 mod rows;
 mod strict;

@@ -50,21 +50,13 @@ fn after(first: &Request, stage: Stage) -> KeptLocks {
 }
 
 #[test]
-fn a_running_wait_gains_a_limit_once_unless_it_has_one_or_reads() {
-    let waiting = || plain(SECOND, &["b"]);
-    for (request, review) in [
-        (waiting(), Review::Limit(TTL * 2)),
-        (Request { is_exclusive: false, ..waiting() }, Review::GoOn),
-        (Request { wait: Wait::Within(TTL), ..waiting() }, Review::GoOn),
-    ] {
-        let mut kept = after(&plain(FIRST, &["a"]), Stage::Asking);
-        kept.enter(&request, Duration::ZERO);
-        assert_eq!(kept.review(&request), Review::GoOn);
-        kept.acquired(FIRST);
-        kept.keep(FIRST, OUTER);
-        assert_eq!(kept.review(&request), review);
-        assert_eq!(kept.review(&request), Review::GoOn);
-    }
+fn a_wait_has_a_limit_for_as_long_as_its_transaction_is_open() {
+    let mut kept = KeptLocks::default();
+    assert_eq!(kept.wait_limit(&[], Wait::Unset, TTL), None);
+    assert_eq!(kept.wait_limit(&[OUTER], Wait::Unset, TTL), TWO_TTLS);
+    assert_eq!(kept.wait_limit(&[OUTER], Wait::Within(TTL * 9), TTL), Some(TTL * 9));
+    kept.end(OUTER);
+    assert_eq!(kept.wait_limit(&[OUTER], Wait::Unset, TTL), None);
 }
 
 #[test]

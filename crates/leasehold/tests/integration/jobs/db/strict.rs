@@ -7,9 +7,7 @@ use leasehold::{Code, Error, Lease, Leasehold};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::super::DAY;
 use super::Shop;
-use crate::support::is_free;
 use crate::support::warnings::Warnings;
 
 /// A result that is another value once it has been decoded.
@@ -46,7 +44,7 @@ async fn assert_rolled_back<T: Serialize + DeserializeOwned + Clone>(result: T, 
 async fn result_that_a_repeat_would_not_get_is_rolled_back_every_time() {
     assert_rolled_back("x".repeat(65 << 10), Mistake::MissingResult).await;
     assert_rolled_back(f64::NAN, Mistake::MissingResult).await;
-    assert_rolled_back(Lossy { amount: 5 }, Mistake::ChangedResult).await;
+    assert_rolled_back(Lossy { amount: 5 }, Mistake::MissingResult).await;
 }
 
 #[tokio::test]
@@ -65,7 +63,7 @@ async fn call_without_db_is_marked_as_done_and_warns_even_inside_work_with_db() 
     let warnings = Warnings::collect();
     let client = strict_client();
     let mut shop = Shop::new();
-    let charge = client.idempotent("gateway:1");
+    let charge = client.idempotent("gateway:1").without_db();
     let work = async |_: &Lease, shop: &mut Shop| {
         assert!(charge.run(async |_| Ok::<_, ()>(f64::NAN)).await.unwrap().unwrap().is_nan());
         shop.book()
@@ -75,32 +73,6 @@ async fn call_without_db_is_marked_as_done_and_warns_even_inside_work_with_db() 
     assert_eq!(charge.run(async |_| Ok::<_, ()>(0.0)).await.unwrap_err().code(), Code::NO_RESULT);
     let logged = warnings.take();
     assert!(matches!(&logged[..], [line] if line.ends_with("(LH0522)")), "{logged:?}");
-}
-
-#[tokio::test]
-async fn inner_lock_commits_only_with_the_same_db() {
-    let client = strict_client();
-    let mut shop = Shop::new();
-    let charge = client.idempotent("charge:1");
-    let lock = client.lock("account:1");
-    for _ in 0..2 {
-        let plain = async |_: &Lease, shop: &mut Shop| lock.run(async |_| shop.book()).await.unwrap();
-        let paid = Box::pin(charge.run_in(&mut shop, plain)).await;
-        assert_refused(&paid.unwrap_err(), Mistake::KeptWithoutDb);
-        assert!(is_free(&client, "account:1").await);
-    }
-    let fail_open = async |_: &Lease, shop: &mut Shop| {
-        lock.clone().fail_open().run_within(DAY, async |_| ()).await.unwrap();
-        shop.book()
-    };
-    let paid = Box::pin(charge.run_in(&mut shop, fail_open)).await;
-    assert_refused(&paid.unwrap_err(), Mistake::ReleasedBeforeCommit);
-    assert_eq!(shop.payments(), 0);
-
-    let joined =
-        async |_: &Lease, shop: &mut Shop| lock.run_in(DAY, shop, async |_, shop| shop.book()).await.unwrap();
-    Box::pin(charge.run_in(&mut shop, joined)).await.unwrap().unwrap();
-    assert_eq!(shop.payments(), 1);
 }
 
 #[tokio::test]
@@ -173,7 +145,8 @@ impl Driven {
     /// Returns whether a mistake is an error for a hook that does not know the client.
     fn is_mistake_refused(&self) -> bool {
         let vetoes = [self.transaction.veto()];
-        let situation = Situation { moment: Moment::During, is_strict: false, vetoes: &vetoes };
+        let situation =
+            Situation { moment: Moment::During, is_strict: false, is_in_plain_work: false, vetoes: &vetoes };
         Mistake::OtherConnection.report(situation, None, &[]).is_err()
     }
 }
@@ -202,14 +175,4 @@ async fn mistake_that_a_binding_reports_is_a_warning_after_the_commit_or_without
     assert!(!lenient.is_mistake_refused());
     lenient.run(Phase::Close(None)).unwrap();
     assert_eq!(lenient.shop.payments(), 1);
-}
-
-#[tokio::test]
-async fn lock_that_a_binding_keeps_without_db_fails_the_close() {
-    let client = strict_client();
-    let mut driven = Driven::begin(&client, false).await;
-    let inner = [client.lock("inner").acquire().await.unwrap()];
-    driven.transaction.keep(&inner);
-    assert_refused(&driven.run(Phase::Close(None)).unwrap_err(), Mistake::KeptWithoutDb);
-    assert_eq!(driven.shop.payments(), 0);
 }

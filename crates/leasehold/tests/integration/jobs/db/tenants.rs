@@ -9,10 +9,11 @@ use leasehold::{Code, Lease, Leasehold};
 use super::super::DAY;
 use crate::support::warnings::Warnings;
 
-/// A connection whose schemas all share one table, in which every claim is the first.
+/// A connection whose schemas all share one table. A claim is the first, unless there is an `earlier` result.
 #[derive(Default)]
 struct Tenant {
     schema: &'static str,
+    earlier: Option<String>,
     has_been_idle: bool,
     sent: Vec<Statement>,
 }
@@ -26,15 +27,22 @@ impl Tenant {
         self.sent.iter().any(|statement| statement.sql == "COMMIT")
     }
 
+    /// Returns a connection of another process, whose claim finds what this one has stored.
+    fn followed_by(&self, schema: &'static str) -> Self {
+        let mut params = self.sent.iter().flat_map(|statement| &statement.params);
+        Self { earlier: params.find(|param| param.starts_with('{')).cloned(), ..Self::of(schema) }
+    }
+
     fn answer(&mut self, statement: &Statement) -> Result<Reply, Failure> {
         self.sent.push(statement.clone());
         if self.has_been_idle {
             return Err(Failure::new(Some("25P03".to_owned()), 0, String::new()));
         }
-        let schema = format!("{}\nshop\npublic.leasehold_done", self.schema);
+        let schema = format!("{} {}", self.schema.starts_with("public"), self.schema);
+        let found = self.earlier.as_ref().map(|result| format!("other 60000 {result}")).unwrap_or_default();
         let cells = match &statement.sql {
             _ if statement.kind != StatementKind::Query => return Ok(Reply::Changed(0)),
-            sql if sql.starts_with("WITH") => vec!["7", "", &schema],
+            sql if sql.starts_with("WITH") => vec!["7", &found, &schema],
             sql if sql.starts_with("INSERT") => vec!["true", "in progress", self.schema, "7"],
             sql if sql.contains("txid_status") => vec!["in progress"],
             _ => return Ok(Reply::Rows(Vec::new())),
@@ -81,60 +89,61 @@ fn assert_logged_once(warnings: &Warnings, mistake: Mistake) {
 }
 
 #[tokio::test]
-async fn second_schema_of_a_table_gets_one_warning() {
-    let warnings = Warnings::collect();
-    let client = &client(false);
+async fn result_is_replayed_only_in_its_own_schema() {
+    for (first, second, is_replayed) in [
+        ("a", "a", true),
+        ("a", "b", false),
+        ("a", "public", false),
+        ("public", "a", false),
+        ("public", "public_renamed", true),
+    ] {
+        let db = &mut Tenant::of(first);
+        pay(&client(false), "pay:1", db, |_| ()).await.unwrap();
+        let repeat =
+            pay(&client(false), "pay:1", &mut db.followed_by(second), |_| panic!("the work has run")).await;
+        let expected = if is_replayed { Ok(()) } else { Err(Mistake::OtherTenant.code()) };
+        assert_eq!(repeat.map_err(|error| error.code()), expected, "{first}, then {second}");
+    }
+}
+
+#[tokio::test]
+async fn result_without_a_schema_is_replayed_in_any() {
+    let earlier = Some(r#"{"idempotent":1,"result":null}"#.to_owned());
+    let db = &mut Tenant { earlier, ..Tenant::of("b") };
+    pay(&client(false), "pay:1", db, |_| panic!("the work has run")).await.unwrap();
+}
+
+#[tokio::test]
+async fn job_of_a_second_schema_fails() {
+    let run = async |db: &mut Tenant| {
+        let job = client(false).job("report").key("june");
+        job.run_in(db, async |_, _| Ok::<_, Failure>(())).await.map(drop).map_err(|error| error.code())
+    };
+    let db = &mut Tenant::of("a");
+    assert_eq!(Box::pin(run(db)).await, Ok(()));
+    assert_eq!(Box::pin(run(&mut db.followed_by("a"))).await, Ok(()));
+    assert_eq!(Box::pin(run(&mut db.followed_by("b"))).await, Err(Mistake::OtherTenant.code()));
+}
+
+#[tokio::test]
+async fn schemas_may_share_a_table_with_different_keys() {
+    let client = &client(true);
     for (schema, key) in [("a", "pay:1"), ("b", "pay:2"), ("c", "pay:3")] {
         pay(client, key, &mut Tenant::of(schema), |_| ()).await.unwrap();
     }
-    assert_logged_once(&warnings, Mistake::SharedDoneTable);
 }
 
 #[tokio::test]
-async fn strict_client_refuses_a_second_schema_before_a_call_or_job_works() {
-    let client = &client(true);
-    pay(client, "pay:1", &mut Tenant::of("a"), |_| ()).await.unwrap();
-    let db = &mut Tenant::of("b");
-    let refused = pay(client, "pay:1", db, |_| panic!("the work has run")).await;
-    assert_eq!(refused.unwrap_err().code(), Mistake::SharedDoneTable.code());
-    let job = client.job("report").period("1d");
-    let refused = job.run_in(db, async |_, _| Ok::<_, Failure>(())).await;
-    assert_eq!(refused.unwrap_err().code(), Mistake::SharedDoneTable.code());
-    assert!(!db.has_committed());
-}
-
-#[tokio::test]
-async fn keys_that_name_their_tenant_or_may_do_so_are_accepted() {
-    let client = &client(true);
-    pay(client, "pay:1", &mut Tenant::of("a"), |_| ()).await.unwrap();
-    pay(client, "b:pay:1", &mut Tenant::of("b"), |_| ()).await.unwrap();
-    pay(client, &format!("{}:b", "x".repeat(600)), &mut Tenant::of("b"), |_| ()).await.unwrap();
-    pay(client, "b:pay:2", &mut Tenant::of("a"), |db| db.schema = "b").await.unwrap();
-}
-
-#[tokio::test]
-async fn key_with_a_uuid_is_refused_only_if_another_schema_has_used_it() {
-    let client = &client(true);
-    let first = "pay:3f2b8c1e-7a4d-4e9b-b1c6-5d0e9f8a7b62";
-    let second = "pay:9c41d7a0-52e3-4f68-8b2d-e6a1c0f4d973";
-    pay(client, first, &mut Tenant::of("a"), |_| ()).await.unwrap();
-    pay(client, "cleanup", &mut Tenant::of("public"), |_| ()).await.unwrap();
-    pay(client, second, &mut Tenant::of("b"), |_| ()).await.unwrap();
-    pay(client, first, &mut Tenant::of("a"), |_| ()).await.unwrap();
-    let refused = pay(client, first, &mut Tenant::of("b"), |_| panic!("the work has run")).await;
-    assert_eq!(refused.unwrap_err().code(), Mistake::SharedDoneTable.code());
-}
-
-#[tokio::test]
-async fn work_that_changes_its_schema_is_warned_of_or_rolled_back() {
-    let warnings = Warnings::collect();
-    pay(&client(false), "pay:1", &mut Tenant::of("a"), |db| db.schema = "b").await.unwrap();
-    assert_logged_once(&warnings, Mistake::ChangedTenant);
-
+async fn work_that_changes_its_schema_is_rolled_back_unless_its_key_may_name_that() {
+    let client = &client(false);
     let db = &mut Tenant::of("a");
-    let refused = pay(&client(true), "pay:1", db, |db| db.schema = "b").await;
+    let refused = pay(client, "bank:1", db, |db| db.schema = "b").await;
     assert_eq!(refused.unwrap_err().code(), Mistake::ChangedTenant.code());
     assert!(!db.has_committed());
+
+    for key in ["B:pay:2", &format!("{}:b", "x".repeat(600))] {
+        pay(client, key, &mut Tenant::of("a"), |db| db.schema = "b").await.unwrap();
+    }
 }
 
 #[tokio::test]

@@ -64,7 +64,7 @@ record CallOptions(
     }
 
     Request write(Request request) {
-        request.text(fingerprint).duration(waitFor);
+        request.flag(fingerprint != null).text(fingerprint).duration(waitFor);
         if (remember instanceof Remember.For limited) {
             request.text("FOR").duration(limited.time());
         } else {

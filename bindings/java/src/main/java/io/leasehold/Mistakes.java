@@ -43,8 +43,7 @@ public final class Mistakes {
         Request request = new Request().text(mistake).text(place == null ? null : Request.wellFormed(place));
         request.number(details.size());
         details.forEach((name, value) -> request.text(name).text(Request.wellFormed(value)));
-        Moment effective = PlainWork.isInnermost() ? Moment.AFTER : moment;
-        request.text(effective.name().toLowerCase(Locale.ROOT)).flag(isStrict);
+        request.text(moment.name().toLowerCase(Locale.ROOT)).flag(isStrict).flag(PlainWork.isInnermost());
         List<Transaction> around = WorkScope.runningWork();
         request.number(around.size());
         around.forEach(transaction -> request.number(transaction.handle()));

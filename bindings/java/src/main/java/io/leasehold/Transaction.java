@@ -77,7 +77,8 @@ final class Transaction {
     static Transaction of(Subject subject, Connection connection, Boundaries boundaries) throws SQLException {
         CallOptions again = subject.again();
         Request request = describe(connection).flag(boundaries.isJoined()).duration(subject.maxIdle())
-                .duration(subject.waitFor()).flag(again != null).text(again == null ? null : again.fingerprint())
+                .duration(subject.waitFor()).flag(again != null)
+                .flag(again != null && again.fingerprint() != null).text(again == null ? null : again.fingerprint())
                 .text(again == null ? null : again.canonical());
         Reply created = Native.invoke(Native::newTransaction, subject.lease().handle(), request);
         Transaction transaction = new Transaction(created, connection, boundaries);

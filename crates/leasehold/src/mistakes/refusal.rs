@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use leasehold_core::ConfigError;
 
-use super::Mistake;
+use super::{Mistake, Outcome};
 
 /// When a mistake was noticed, which says whether an error is still safe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,19 +38,27 @@ pub struct Situation<'a> {
     pub moment: Moment,
     /// The setting of the client, if that is known.
     pub is_strict: bool,
-    /// Those of all transactions around the mistake.
+    /// Whether the innermost running work has no `db`. No rollback undoes that, so `strict` lets it finish.
+    pub is_in_plain_work: bool,
+    /// Those of all transactions around the mistake. The innermost is the last.
     pub vetoes: &'a [&'a CommitVeto],
 }
 
-impl Situation<'_> {
+impl<'a> Situation<'a> {
     pub(crate) fn before_work(is_strict: bool) -> Self {
-        Self { moment: Moment::Before, is_strict, vetoes: &[] }
+        Self { moment: Moment::Before, is_strict, is_in_plain_work: false, vetoes: &[] }
     }
 
-    fn calls_for_error(self) -> bool {
-        let mut open = self.vetoes.iter().filter(|veto| !veto.has_ended.load(Ordering::Relaxed));
-        let rolls_back = open.any(|veto| self.is_strict || veto.is_strict.load(Ordering::Relaxed));
+    fn open_vetoes(self) -> impl DoubleEndedIterator<Item = &'a CommitVeto> {
+        self.vetoes.iter().copied().filter(|veto| !veto.has_ended.load(Ordering::Relaxed))
+    }
+
+    /// Returns whether `strict` turns a warning into an error.
+    fn fails_on_warning(self) -> bool {
+        let rolls_back =
+            self.open_vetoes().any(|veto| self.is_strict || veto.is_strict.load(Ordering::Relaxed));
         match self.moment {
+            _ if self.is_in_plain_work => false,
             Moment::Before => self.is_strict || rolls_back,
             Moment::During => rolls_back,
             Moment::After => false,
@@ -77,6 +85,10 @@ impl CommitVeto {
         self.has_ended.store(true, Ordering::Relaxed);
     }
 
+    fn cast(&self, error: &ConfigError) {
+        self.error.get_or_init(|| error.clone());
+    }
+
     /// Fails if the transaction must not commit.
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         self.error.get().cloned().map_or(Ok(()), Err)
@@ -84,21 +96,36 @@ impl CommitVeto {
 }
 
 impl Mistake {
-    /// Fails if the mistake is an error in this situation. None of the situation's transactions can then commit.
+    /// Returns the error of a mistake whose outcome is a refusal.
+    pub(crate) fn refusal(self, details: &[(&str, &str)]) -> ConfigError {
+        let code = self.code();
+        ConfigError::new(self.text(details)).code(code).help(format!("see `leasehold explain {code}`"))
+    }
+
+    /// Fails if the mistake is an error in this situation.
+    ///
+    /// A refusal during the work stops the commit of that work alone, because the transactions around it may be those of
+    /// a stranger who has only lent its context. The error of `strict` stops them all, so that a test cannot miss it.
     pub(crate) fn refuse(
         self,
         situation: Situation<'_>,
         details: &[(&str, &str)],
     ) -> Result<(), ConfigError> {
-        if !situation.calls_for_error() {
+        if self.outcome() == Outcome::Refusal && situation.moment != Moment::After {
+            let error = self.refusal(details);
+            if situation.moment == Moment::During
+                && let Some(innermost) = situation.open_vetoes().next_back()
+            {
+                innermost.cast(&error);
+            }
+            return Err(error);
+        }
+        if !situation.fails_on_warning() {
             return Ok(());
         }
-        let code = self.code();
-        let help = format!("strict makes this mistake an error; see `leasehold explain {code}`");
-        let error = ConfigError::new(self.text(details)).code(code).help(help);
-        for veto in situation.vetoes {
-            veto.error.get_or_init(|| error.clone());
-        }
+        let help = format!("strict makes this mistake an error; see `leasehold explain {}`", self.code());
+        let error = self.refusal(details).help(help);
+        situation.vetoes.iter().for_each(|veto| veto.cast(&error));
         Err(error)
     }
 }
