@@ -15,6 +15,9 @@ use super::protocol::{Form, Kind, Outcome, Settings, Step, Take, Value};
 const TTL: Duration = Duration::from_secs(2 * 60);
 const WAIT: Duration = Duration::from_secs(5 * 60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+// `concat` makes text of a number in all three dialects.
+const SELECT_BALANCE: &str = "SELECT concat(balance) FROM accounts WHERE name = $1";
+const SELECT_VERSION: &str = "SELECT concat(version) FROM accounts WHERE name = $1";
 
 tokio::task_local! {
     static USER: String;
@@ -26,12 +29,21 @@ type StepResult = Result<Option<Value>, StepError>;
 enum StepError {
     #[error("planned failure")]
     Planned,
-    #[error("the account has no balance")]
-    NoBalance,
+    #[error("the account has no row")]
+    NoAccount,
+    #[error("stale version")]
+    StaleVersion,
     #[error("{}: {}", .0.code(), .0)]
     Leasehold(#[from] leasehold::Error),
     #[error("{}", .0.describe().message)]
     Driver(#[from] DriverError),
+}
+
+/// What a request has read before its work.
+#[derive(Debug, Clone, Copy, Default)]
+struct Versioned {
+    version: i32,
+    balance: i32,
 }
 
 pub(super) struct Caller {
@@ -43,6 +55,7 @@ pub(super) struct Caller {
     settings: Settings,
     /// Whether plain transactions take the place of Leasehold.
     is_plain: bool,
+    versioned: Mutex<Versioned>,
     response: Mutex<Option<String>>,
     events: Mutex<Vec<String>>,
 }
@@ -63,6 +76,7 @@ impl Caller {
             pools,
             settings,
             is_plain,
+            versioned: Mutex::default(),
             response: Mutex::default(),
             events: Mutex::default(),
         }
@@ -98,7 +112,22 @@ impl Caller {
             }
             Step::Lock { db: false, body, .. } if self.is_plain => return self.run(body, db).await,
             Step::Call { name, body } => return Box::pin(self.call(name, body, db)).await,
-            Step::Job { name, body } => return Box::pin(self.job(name, body, db)).await,
+            Step::Job { name, period, body } => {
+                return Box::pin(self.job(name, period.as_deref(), body, db)).await;
+            }
+            Step::PlainCall { body, .. } | Step::PlainJob { body, .. } if self.is_plain => {
+                self.run(body, db).await?;
+            }
+            Step::PlainCall { name, unrelated, body } => {
+                let call = self.client.idempotent(name).ttl(TTL).wait(WAIT);
+                let call = if *unrelated { call.without_db() } else { call };
+                Box::pin(call.run(async |_: &Lease| self.run(body, db).await)).await??;
+            }
+            Step::PlainJob { name, unrelated, body } => {
+                let job = self.client.job(name).key("k").ttl(TTL).wait(WAIT);
+                let job = if *unrelated { job.without_db() } else { job };
+                Box::pin(job.run(async |_: &JobRun| self.run(body, db).await)).await?.into_result()?;
+            }
             Step::Lock { name, db: true, body } => return Box::pin(self.lock(name, body, db)).await,
             Step::Lock { name, db: false, body } => return Box::pin(self.plain_lock(name, body, db)).await,
             Step::Take(take) => return Box::pin(self.take(take, db)).await,
@@ -142,6 +171,9 @@ impl Caller {
             Step::Duplicate { account } => {
                 db.change("INSERT INTO accounts VALUES ($1, 0, 0)", std::slice::from_ref(account)).await?;
             }
+            Step::LoadVersioned { account } => self.load_versioned(account, db).await?,
+            Step::StoreVersioned { account } => self.store_versioned(account, db).await?,
+            Step::Rival { statement } => db.elsewhere().change(statement, &[]).await?,
             Step::AsUser { name, body } => return USER.scope(name.clone(), self.run(body, db)).await,
             Step::ShowUser => self.record(USER.try_get().unwrap_or_default()),
             Step::ShowSettings => self.record(settings_of(db).await?),
@@ -154,6 +186,23 @@ impl Caller {
 
     fn record(&self, event: String) {
         self.events.lock().ignore_poison().push(event);
+    }
+
+    async fn load_versioned(&self, account: &str, db: &mut PooledDatabase) -> Result<(), StepError> {
+        let version = number_of(SELECT_VERSION, account, db).await?;
+        let balance = number_of(SELECT_BALANCE, account, db).await?;
+        *self.versioned.lock().ignore_poison() = Versioned { version, balance };
+        Ok(())
+    }
+
+    async fn store_versioned(&self, account: &str, db: &mut PooledDatabase) -> Result<(), StepError> {
+        let Versioned { version, balance } = *self.versioned.lock().ignore_poison();
+        if number_of(&format!("{SELECT_VERSION} FOR UPDATE"), account, db).await? != version {
+            return Err(StepError::StaleVersion);
+        }
+        let update =
+            format!("UPDATE accounts SET balance = {}, version = version + 1 WHERE name = $1", balance - 1);
+        Ok(db.change(&update, &[account.to_owned()]).await?)
     }
 
     async fn probe(&self, name: &str) -> leasehold::Result<()> {
@@ -184,6 +233,9 @@ impl Caller {
                 return Box::pin(self.take_all(self.client.lock_all(&take.names).ttl(ttl), take, db)).await;
             }
         };
+        if matches!(take.form, Form::Unrelated) {
+            lock = lock.without_db();
+        }
         if take.reentrant {
             lock = lock.within(&self.scope);
         }
@@ -197,11 +249,13 @@ impl Caller {
                 let work = async |_: &Lease, db: &mut PooledDatabase| self.run(body, db).await;
                 return Box::pin(lock.run_in(wait.unwrap_or(WAIT), db, work)).await?;
             }
-            (Form::Block, Some(Duration::ZERO)) => {
+            (Form::Block | Form::Unrelated, Some(Duration::ZERO)) => {
                 return result_of(lock.try_run(async |_: &Lease| self.run(body, db).await).await?);
             }
-            (Form::Block, None) => return lock.run(async |_: &Lease| self.run(body, db).await).await?,
-            (Form::Block, Some(wait)) => {
+            (Form::Block | Form::Unrelated, None) => {
+                return lock.run(async |_: &Lease| self.run(body, db).await).await?;
+            }
+            (Form::Block | Form::Unrelated, Some(wait)) => {
                 return lock.run_within(wait, async |_: &Lease| self.run(body, db).await).await?;
             }
             (Form::Acquire, Some(Duration::ZERO)) => lock.attempt().await?,
@@ -220,11 +274,13 @@ impl Caller {
                 let work = async |_: &LeaseSet, db: &mut PooledDatabase| self.run(body, db).await;
                 return Box::pin(lock.run_in(wait.unwrap_or(WAIT), db, work)).await?;
             }
-            (Form::Block, Some(Duration::ZERO)) => {
+            (Form::Block | Form::Unrelated, Some(Duration::ZERO)) => {
                 return result_of(lock.try_run(async |_: &LeaseSet| self.run(body, db).await).await?);
             }
-            (Form::Block, None) => return lock.run(async |_: &LeaseSet| self.run(body, db).await).await?,
-            (Form::Block, Some(wait)) => {
+            (Form::Block | Form::Unrelated, None) => {
+                return lock.run(async |_: &LeaseSet| self.run(body, db).await).await?;
+            }
+            (Form::Block | Form::Unrelated, Some(wait)) => {
                 return lock.run_within(wait, async |_: &LeaseSet| self.run(body, db).await).await?;
             }
             (Form::Acquire, Some(Duration::ZERO)) => lock.attempt().await?,
@@ -241,8 +297,18 @@ impl Caller {
         call.run_in(db, async |_: &Lease, db: &mut PooledDatabase| self.run(body, db).await).await?
     }
 
-    async fn job(&self, name: &str, body: &[Step], db: &mut PooledDatabase) -> StepResult {
-        let job = self.client.job(name).key("k").ttl(TTL);
+    async fn job(
+        &self,
+        name: &str,
+        period: Option<&str>,
+        body: &[Step],
+        db: &mut PooledDatabase,
+    ) -> StepResult {
+        let job = self.client.job(name).ttl(TTL);
+        let job = match period {
+            Some(period) => job.period(period),
+            None => job.key("k"),
+        };
         let outcome =
             job.run_in(db, async |_: &JobRun, db: &mut PooledDatabase| self.run(body, db).await).await?;
         Ok(outcome.into_result()?.flatten())
@@ -296,12 +362,15 @@ fn result_of(tried: leasehold::Outcome<StepResult>) -> StepResult {
     }
 }
 
+async fn number_of(query: &str, account: &str, db: &mut PooledDatabase) -> Result<i32, StepError> {
+    let rows = db.query(query, &[account.to_owned()]).await?;
+    let cell = rows.into_iter().flatten().flatten().next();
+    cell.and_then(|text| text.parse().ok()).ok_or(StepError::NoAccount)
+}
+
 async fn debit(account: &str, db: &mut PooledDatabase) -> Result<(), StepError> {
     let params = [account.to_owned()];
-    // `concat` makes text of a number in all three dialects.
-    let rows = db.query("SELECT concat(balance) FROM accounts WHERE name = $1", &params).await?;
-    let cell = rows.into_iter().flatten().flatten().next();
-    let balance: i32 = cell.and_then(|text| text.parse().ok()).ok_or(StepError::NoBalance)?;
+    let balance = number_of(SELECT_BALANCE, account, db).await?;
     tokio::time::sleep(Duration::from_millis(1)).await;
     Ok(db.change(&format!("UPDATE accounts SET balance = {} WHERE name = $1", balance - 1), &params).await?)
 }

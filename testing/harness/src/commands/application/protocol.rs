@@ -44,7 +44,9 @@ pub(super) struct Server {
 pub(super) enum Step {
     Respond { body: Vec<Step> },
     Call { name: String, body: Vec<Step> },
-    Job { name: String, body: Vec<Step> },
+    Job { name: String, period: Option<String>, body: Vec<Step> },
+    PlainCall { name: String, unrelated: bool, body: Vec<Step> },
+    PlainJob { name: String, unrelated: bool, body: Vec<Step> },
     Lock { name: String, db: bool, body: Vec<Step> },
     Book { payment: String, receipt: String },
     Debit { account: String },
@@ -66,6 +68,9 @@ pub(super) enum Step {
     Sleep { millis: u64 },
     Give { form: ValueForm, receipt: String },
     Duplicate { account: String },
+    LoadVersioned { account: String },
+    StoreVersioned { account: String },
+    Rival { statement: String },
     AsUser { name: String, body: Vec<Step> },
     ShowUser,
     ShowSettings,
@@ -134,6 +139,7 @@ pub(super) enum Kind {
 #[serde(rename_all = "lowercase")]
 pub(super) enum Form {
     Block,
+    Unrelated,
     Db,
     Acquire,
 }
