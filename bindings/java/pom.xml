@@ -225,6 +225,12 @@
           <scope>test</scope>
         </dependency>
         <dependency>
+          <groupId>com.fasterxml.jackson.core</groupId>
+          <artifactId>jackson-databind</artifactId>
+          <version>2.21.8</version>
+          <scope>test</scope>
+        </dependency>
+        <dependency>
           <groupId>org.redisson</groupId>
           <artifactId>redisson</artifactId>
           <version>4.8.0</version>

@@ -18,7 +18,8 @@ final class LeaseholdPeer {
     public static void main(String[] args) {
         Leasehold client = Leasehold.connect(args[1]);
         if (args[0].equals("jobs")) {
-            Peer.Firing provider = ShedLockPeer.firingUnder(new LeaseholdLockProvider(client));
+            Peer.Firing provider =
+                    ShedLockPeer.firingUnder(LeaseholdLockProvider.builder(client).noOldProvider().build());
             Peer.serveFirings(jobs(client), provider, WARM_UP_FIRINGS);
         } else {
             Peer.serve(name -> client.lock(name).reentrant());

@@ -21,4 +21,11 @@ final class Arguments {
         }
         return duration.compareTo(MAX_DURATION) > 0 ? MAX_DURATION : duration;
     }
+
+    /** Throws for {@code in(dataSource)} after {@code withoutDb()}. */
+    static void refuseWithoutDb(boolean isWithoutDb) {
+        if (isWithoutDb) {
+            throw new IllegalStateException("withoutDb() and in(dataSource) contradict each other: remove one");
+        }
+    }
 }

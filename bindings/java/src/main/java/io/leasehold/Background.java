@@ -34,7 +34,8 @@ final class Background {
     static void loadClasses() {
         List.of(Callbacks.class, Errors.class, Grant.class, JobResult.class, LeaseLostException.class,
                 Runner.class, Stops.class, ThreadHolds.class, ConfigException.class, StoreException.class,
-                LeaseLostAfterCommitException.class, ResultFormat.class, RoundTrip.class)
+                LeaseLostAfterCommitException.class, ResultFormat.class, RoundTrip.class, Keeper.class,
+                WorkScope.class, Spring.class)
                 .forEach(Class::getNestMembers);
     }
 

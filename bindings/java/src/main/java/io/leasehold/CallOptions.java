@@ -4,7 +4,7 @@ import java.time.Duration;
 
 /** The options of an idempotent call. {@code null} stands for the default. Only the starter sets the last two. */
 record CallOptions(
-        String fingerprint,
+        Fingerprint fingerprint,
         Duration waitFor,
         Remember remember,
         Duration ttl,
@@ -16,6 +16,14 @@ record CallOptions(
     static final CallOptions DEFAULTS =
             new CallOptions(null, null, new Remember.For(null), null, null, false, false, null, null);
 
+    /** The option's text, which may be absent. */
+    record Fingerprint(String content) {
+        /** {@code option} is {@code null} for a call that has none. */
+        static Request write(Fingerprint option, Request request) {
+            return request.flag(option != null).text(option == null ? null : option.content);
+        }
+    }
+
     /** How long a result is kept. */
     sealed interface Remember {
         record For(Duration time) implements Remember {
@@ -26,7 +34,8 @@ record CallOptions(
     }
 
     CallOptions withFingerprint(String value) {
-        return new CallOptions(value, waitFor, remember, ttl, note, withoutDb, verbatim, canonical, function);
+        return new CallOptions(
+                new Fingerprint(value), waitFor, remember, ttl, note, withoutDb, verbatim, canonical, function);
     }
 
     CallOptions withWait(Duration value) {
@@ -64,7 +73,7 @@ record CallOptions(
     }
 
     Request write(Request request) {
-        request.flag(fingerprint != null).text(fingerprint).duration(waitFor);
+        Fingerprint.write(fingerprint, request).duration(waitFor);
         if (remember instanceof Remember.For limited) {
             request.text("FOR").duration(limited.time());
         } else {

@@ -70,6 +70,20 @@ final class Connections {
         }
     }
 
+    /** Returns whether a transaction goes on reading the data of its first read, and writes over newer data. */
+    static boolean hasSnapshot(Connection connection) throws SQLException {
+        Optional<Fence.Dialect> dialect = dialectOf(connection.getMetaData().getDatabaseProductName());
+        if (!dialect.equals(Optional.of(Fence.Dialect.MYSQL)) || connection.isReadOnly()
+                || connection.getTransactionIsolation() != Connection.TRANSACTION_REPEATABLE_READ) {
+            return false;
+        }
+        try {
+            return isInTransaction(connection);
+        } catch (SQLException unknown) {
+            return true;
+        }
+    }
+
     static void execute(Connection connection, String sql) throws SQLException {
         try (Statement statement = connection.createStatement()) {
             statement.execute(sql);

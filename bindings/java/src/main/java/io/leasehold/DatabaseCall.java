@@ -3,7 +3,6 @@ package io.leasehold;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
-import java.util.concurrent.atomic.AtomicReference;
 import javax.sql.DataSource;
 
 /**
@@ -97,6 +96,7 @@ public final class DatabaseCall {
     private <T, E extends Exception> T run(ResultFormat<T> format, DatabaseWork<Lease, ? extends T, E> work)
             throws E, SQLException, InterruptedException {
         call.checkKey(work);
+        OwnTransaction.refuseBesideSpring(call.key());
         Lookup.Start start = Lookup.begin(call, false, this::look);
         Lease lease = start.lease();
         if (lease == null) {
@@ -107,10 +107,9 @@ public final class DatabaseCall {
             if (opened.isDone()) {
                 return format.decode(call, opened.text(), opened.extra());
             }
-            AtomicReference<ResultFormat.Encoded<T>> result = new AtomicReference<>();
-            own.<Lease, T, E>commit(lease, (held, connection) -> Runner.finished(work.run(held, connection), held),
-                    value -> result.updateAndGet(none -> format.encode(lease, value, Mistakes.Moment.DURING)));
-            return result.get().value();
+            return own.<Lease, T, E>commit(lease,
+                    (held, connection) -> Runner.finished(work.run(held, connection), held),
+                    value -> format.encode(lease, value, Mistakes.Moment.DURING));
         } catch (FailedResult failed) {
             return failed.value();
         } finally {

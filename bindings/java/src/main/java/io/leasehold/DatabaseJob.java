@@ -49,6 +49,7 @@ public final class DatabaseJob {
     public <T, E extends Exception> JobResult<T> run(DatabaseWork<JobRun, T, E> work)
             throws E, SQLException, InterruptedException {
         Arguments.required(work, "work");
+        OwnTransaction.refuseBesideSpring(job.spec().name());
         JobResult<JobResult<T>> result = job.<JobResult<T>, E>run(run -> {
             try {
                 return transact(run, work);

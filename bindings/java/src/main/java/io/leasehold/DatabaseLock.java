@@ -78,6 +78,9 @@ public final class DatabaseLock {
                 (lease, connection) -> Runner.finished(work.run(lease, connection), lease);
         WorkScope enclosing = WorkScope.working();
         boolean isJoined = enclosing != null && enclosing.isOf(source);
+        if (!isJoined) {
+            OwnTransaction.refuseBesideSpring(String.join(", ", lock.names()));
+        }
         Lease granted = lock.take(isJoined ? LeaseLock.Mode.JOINED : LeaseLock.Mode.BEGINS, wait, Call::await);
         return lock.<T, E>runUnder(granted, lease -> {
             try {

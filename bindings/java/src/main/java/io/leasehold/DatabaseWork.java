@@ -6,16 +6,16 @@ import java.sql.SQLException;
 /**
  * Work in a database transaction that Leasehold begins and commits.
  *
- * <p>The work's connection refuses {@code commit()}, {@code rollback()} and {@code setAutoCommit(true)}. A data source
- * that gives one connection to two callers at once is refused for the second.
+ * <p>The work's connection refuses {@code commit()}, {@code rollback()}, {@code setAutoCommit(true)} and statements
+ * with the same effect, such as MySQL's DDL. A data source that gives one connection to two callers at once is refused
+ * for the second. The work itself is refused inside an open transaction of Spring, which it cannot join.
  *
- * <p>A lock's {@code run} inside the work keeps its lease until the transaction ends. These cases differ:
+ * <p>The transaction {@linkplain LeaseLock keeps} the locks that the work takes. These cases differ:
  * <ul>
- *   <li>A lock from {@code acquire}, {@code reentrant()} or {@code runAsync} does not last until the commit. Releasing
- *       it in the work, or calling {@code runAsync}, logs a warning.
- *   <li>Leasehold does not see a lock that the work takes on another thread.
+ *   <li>A lock on another thread, as with {@code runAsync}, is unrelated to the transaction.
  *   <li>An idempotent call or a job with {@code in} commits by itself, on a second connection. It waits for that
  *       connection for its own wait or two TTLs, and at least 10 s, and then throws {@link ConfigException}.
+ *   <li>Any other idempotent call or job needs {@link IdempotentCall#withoutDb() withoutDb()}.
  * </ul>
  *
  * @param <H> what the work holds: a {@link Lease} or a {@link JobRun}

@@ -46,12 +46,12 @@ public final class Election {
      * @throws InterruptedException if the thread is interrupted
      */
     public Term campaign() throws InterruptedException {
-        return campaign(reply -> new Term(reply).watched(client.state(), name, Thread.currentThread()));
+        return campaign(reply -> new Term(reply).watched(client.state(), name));
     }
 
     /** {@return a future of <code>campaign()</code>} It is given up like that of {@link LeaseLock#acquireAsync()}. */
     public CompletableFuture<Term> campaignAsync() {
-        Function<Reply, Term> read = reply -> new Term(reply).watched(client.state(), name, null);
+        Function<Reply, Term> read = reply -> new Term(reply).watched(client.state(), name);
         return GrantFuture.start(() -> campaignAsync(new CompletableFuture<>(), read), Term::isLeading, Term::discard);
     }
 

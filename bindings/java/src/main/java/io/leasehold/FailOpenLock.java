@@ -20,8 +20,7 @@ import java.util.function.Function;
  * <p>It has no form {@linkplain LeaseLock#in in a database}, whose fence needs a lease.
  *
  * <p>Semaphores, read locks and write locks fail open like plain locks, but {@link Leasehold#lockAll(String...)}
- * cannot. Inside other work in a database, the transaction keeps a granted lease as usual, and also commits if there
- * was none.
+ * cannot. An open transaction keeps a granted lease as usual, and also commits if there was none.
  */
 public final class FailOpenLock {
     private final LeaseLock lock;
@@ -115,7 +114,6 @@ public final class FailOpenLock {
      */
     public <T> CompletableFuture<T> runAsync(Work<T, ? extends Exception> work, Executor executor) {
         Arguments.required(work, "work");
-        lock.warnIfInWork();
         Duration limit = lock.waitLimit(Mode.WAIT, null);
         return Runner.submit(executor, () -> runHere(limit, work));
     }
@@ -133,7 +131,6 @@ public final class FailOpenLock {
     public <T> CompletableFuture<T> runAsync(Duration wait, Work<T, ? extends Exception> work, Executor executor) {
         Arguments.duration(wait, "wait");
         Arguments.required(work, "work");
-        lock.warnIfInWork();
         return Runner.submit(executor, () -> run(wait, work));
     }
 
@@ -145,7 +142,7 @@ public final class FailOpenLock {
      */
     public Held acquire() throws InterruptedException {
         lock.withoutWork();
-        return watch(take(Mode.WAIT, null, Call::await), Thread.currentThread());
+        return watch(take(Mode.WAIT, null, Call::await));
     }
 
     /**
@@ -158,13 +155,13 @@ public final class FailOpenLock {
      */
     public Held acquire(Duration wait) throws InterruptedException {
         lock.withoutWork();
-        return watch(take(Mode.WAIT, Arguments.duration(wait, "wait"), Call::await), Thread.currentThread());
+        return watch(take(Mode.WAIT, Arguments.duration(wait, "wait"), Call::await));
     }
 
     /** {@return the result of one attempt, which the caller must close} It is empty only if the lock is busy. */
     public Optional<Held> tryAcquire() {
         lock.withoutWork();
-        return Optional.ofNullable(watch(take(Mode.TRY, null, Call::awaitUninterruptibly), Thread.currentThread()));
+        return Optional.ofNullable(watch(take(Mode.TRY, null, Call::awaitUninterruptibly)));
     }
 
     /** {@return a future of <code>acquire()</code>} */
@@ -184,8 +181,8 @@ public final class FailOpenLock {
 
     /** {@return a future of <code>tryAcquire()</code>} */
     public CompletableFuture<Optional<Held>> tryAcquireAsync() {
-        lock.withoutWork();
-        Function<Reply, Optional<Held>> read = reply -> Optional.ofNullable(watch(read(reply), null));
+        lock.withoutWork().refuseOldSnapshot();
+        Function<Reply, Optional<Held>> read = reply -> Optional.ofNullable(watch(read(reply)));
         Consumer<Optional<Held>> discard = held -> held.ifPresent(Held::discard);
         return GrantFuture.start(() -> Call.async(() -> lock.startFailingOpen(Mode.TRY, null), read, discard),
                 held -> held.map(Held::isUsable).orElse(true), discard);
@@ -219,7 +216,14 @@ public final class FailOpenLock {
     /** Acquires on this thread, or returns {@code null} if a try finds the lock busy. */
     <E extends Exception> Held take(Mode mode, Duration wait, Waiter<E> waiter) throws E {
         Lease kept = lock.borrowKept();
-        return kept != null ? new Held(kept) : read(waiter.await(lock.startFailingOpen(mode, wait)));
+        if (kept == null) {
+            lock.refuseOldSnapshot();
+        }
+        Held held = kept != null ? new Held(kept) : read(waiter.await(lock.startFailingOpen(mode, wait)));
+        if (held != null) {
+            held.lease().ifPresent(lock::keepInTransactions);
+        }
+        return held;
     }
 
     private Held read(Reply reply) {
@@ -230,23 +234,22 @@ public final class FailOpenLock {
         };
     }
 
-    private Held watch(Held held, Thread acquirer) {
+    private Held watch(Held held) {
         if (held != null) {
-            held.lease().ifPresent(lease -> lock.watch(lease, acquirer));
+            held.lease().ifPresent(lock::watch);
         }
         return held;
     }
 
     private CompletableFuture<Held> acquireLater(Duration wait) {
-        lock.withoutWork();
-        Function<Reply, Held> read = reply -> watch(read(reply), null);
+        lock.withoutWork().refuseOldSnapshot();
+        Function<Reply, Held> read = reply -> watch(read(reply));
         return GrantFuture.start(() -> Call.async(() -> lock.startFailingOpen(Mode.WAIT, wait), read, Held::discard),
                 Held::isUsable, Held::discard);
     }
 
     private <T> CompletableFuture<T> runLater(Duration wait, Work<T, ? extends Exception> work) {
         Arguments.required(work, "work");
-        lock.warnIfInWork();
         return Runner.async(() -> lock.startFailingOpen(Mode.WAIT, wait), reply -> runWith(read(reply), work));
     }
 
@@ -258,6 +261,6 @@ public final class FailOpenLock {
         if (held.lease().isEmpty()) {
             return Runner.finished(work.run(held), null);
         }
-        return lock.<T, E>runBlock(held.lease().get(), lease -> work.run(held));
+        return lock.<T, E>runUnder(held.lease().get(), lease -> work.run(held));
     }
 }

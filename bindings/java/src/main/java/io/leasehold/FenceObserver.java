@@ -5,8 +5,8 @@ import java.util.Optional;
 import javax.sql.DataSource;
 
 /**
- * Lets the Spring Boot starter tie a {@link Fence} to its transaction. It is found like a {@link ReleaseObserver}. This
- * is public only for the starter, and may change.
+ * Lets the Spring Boot starter tie a {@link Fence} to its transaction. {@link java.util.ServiceLoader} finds it in the
+ * class loader of this jar. This is public only for the starter, and may change.
  */
 public interface FenceObserver {
     /**

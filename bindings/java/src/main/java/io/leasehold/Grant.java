@@ -4,49 +4,40 @@ import java.util.Map;
 
 /** Watches a lease or term that the application must end itself, and warns if it no longer can. */
 final class Grant extends Monitor.Watch {
-    private static final long NO_THREAD = -1;
-
     private final ClientState client;
     private final Kind kind;
     private final String name;
     private final long handle;
-    /** The thread that waited for it. A reference would keep that thread's class loader alive. */
-    private final long acquirer;
-    private volatile boolean isAbandoned;
     private volatile boolean hasDeadline;
 
     private enum Kind {
-        LEASE(Native::check, Native::letExpire),
-        TERM(Native::checkTerm, Native::letTermExpire);
+        LEASE(Native::check),
+        TERM(Native::checkTerm);
 
         private final Native.Function check;
-        private final Native.Function letExpire;
 
-        Kind(Native.Function check, Native.Function letExpire) {
+        Kind(Native.Function check) {
             this.check = check;
-            this.letExpire = letExpire;
         }
     }
 
-    private Grant(ClientState client, Object holder, Kind kind, String name, long handle, Thread acquirer) {
+    private Grant(ClientState client, Object holder, Kind kind, String name, long handle) {
         super(holder);
         this.client = client;
         this.kind = kind;
         this.name = name;
         this.handle = handle;
-        this.acquirer = acquirer == null ? NO_THREAD : acquirer.getId();
         client.grants().add(this);
     }
 
-    /** Watches a lease. {@code acquirer} is {@code null} for the result of a future. */
-    static Grant of(ClientState client, Lease lease, Thread acquirer) {
-        Grant grant = new Grant(client, lease, Kind.LEASE, lease.name(), lease.handle(), acquirer);
+    static Grant of(ClientState client, Lease lease) {
+        Grant grant = new Grant(client, lease, Kind.LEASE, lease.name(), lease.handle());
         grant.hasDeadline = lease.hasDeadline();
         return grant;
     }
 
-    static Grant of(ClientState client, Term term, String name, Thread acquirer) {
-        return new Grant(client, term, Kind.TERM, name, term.handle(), acquirer);
+    static Grant of(ClientState client, Term term, String name) {
+        return new Grant(client, term, Kind.TERM, name, term.handle());
     }
 
     /** Notes that the lease ends by itself, so that dropping it is no mistake. */
@@ -59,17 +50,6 @@ final class Grant extends Monitor.Watch {
         clear();
     }
 
-    /** A thread that closes the client is taken to have finished its own work, but another may still be working. */
-    void clientClosed() {
-        if (isAbandoned || acquirer == Thread.currentThread().getId()) {
-            letExpire();
-        }
-    }
-
-    void letExpire() {
-        Native.invoke(kind.letExpire, handle);
-    }
-
     @Override
     void dropped() {
         abandon("a " + (kind == Kind.LEASE ? "lease" : "term") + " of " + name + " was dropped without being closed");
@@ -78,10 +58,7 @@ final class Grant extends Monitor.Watch {
     /** Notes that no code can end the grant any more. It stays held, since work may go on without a reference. */
     void abandon(String why) {
         clear();
-        isAbandoned = true;
-        if (client.isClosed()) {
-            letExpire();
-        } else if (!hasDeadline && isValid()) {
+        if (!hasDeadline && isValid()) {
             Mistakes.after("unreleased-lease", Map.of("cause", why));
         }
         Monitor.repeat(this::freeOnceEnded);

@@ -51,11 +51,11 @@ public final class IdempotentCall {
     /**
      * Describes the request's content, so that a different request with the same key is refused.
      *
-     * @param content text that is the same for each repeat, such as the amount; only its hash is stored
+     * @param content text that is the same for each repeat, such as the amount; only its hash is stored.
+     *     {@code null} is a value of its own, and matches only {@code null} or a call without this option.
      * @return a copy with this option
      */
     public IdempotentCall fingerprint(String content) {
-        Arguments.required(content, "fingerprint");
         return with(options.withFingerprint(content));
     }
 
@@ -139,6 +139,7 @@ public final class IdempotentCall {
      * @return the call in that database, which needs the {@link DoneTable}
      */
     public DatabaseCall in(DataSource dataSource) {
+        Arguments.refuseWithoutDb(options.withoutDb());
         return new DatabaseCall(this, Arguments.required(dataSource, "dataSource"), null);
     }
 
@@ -157,19 +158,20 @@ public final class IdempotentCall {
      * @throws BusyException if another caller is still working when the wait ends
      * @throws FingerprintMismatchException if the key was used with another fingerprint
      * @throws ResultUnavailableException if the work is done, but its result could not be stored
+     * @throws ConfigException before the work, if a part of the key is {@code null} or the key ends with a colon, or
+     *     inside an open transaction; see {@link #verbatim()} and {@link #withoutDb()}
      * @throws StoreException only before the work
      */
     public <E extends Exception> String run(Work<String, E> work) throws E, InterruptedException {
         checkKey(work);
+        refuseInTransaction();
         return valueOf(begin().await(), ResultFormat.text(), work);
     }
 
     /**
-     * Like {@link #run(Work)}, for a result of any type. The first caller gets the decoded value too, so that a repeat
-     * returns the same. It gets the work's own value and a warning if the codec changes its class or its JSON. If the
-     * codec fails, it gets its own value too, and later callers get {@link ResultUnavailableException}.
-     *
-     * <p>The first caller also keeps its own value, with a warning, if that is an entity.
+     * Like {@link #run(Work)}, for a result of any type. The first caller gets the work's own value, and a repeat gets
+     * a copy. If the codec fails, changes a class or loses a field that is not transient, no result is stored: the
+     * first caller logs a warning, and a repeat gets {@link ResultUnavailableException}.
      *
      * @param <T> the type of the result
      * @param <E> the type of the work's checked exception
@@ -183,6 +185,7 @@ public final class IdempotentCall {
             throws E, InterruptedException {
         ResultFormat<T> format = ResultFormat.json(codec);
         checkKey(work);
+        refuseInTransaction();
         return valueOf(begin().await(), format, work);
     }
 
@@ -268,12 +271,12 @@ public final class IdempotentCall {
         return with(options.describedAs(function, canonical));
     }
 
-    /** Warns of a key that looks like a mistake. Call it on the thread of the code that has passed the work. */
+    /** Refuses a key that looks like a mistake. */
     void checkKey(Object work) {
         Arguments.required(work, "work");
-        KeyWarnings warnings = client.state().keyWarnings();
-        String function = options.function() == null ? warnings.functionOf(work) : options.function();
-        warnings.check(key, function, client.isStrict());
+        if (!options.verbatim()) {
+            Keys.check(key, options.function() == null ? "an idempotent call" : options.function());
+        }
     }
 
     /** Starts a call whose result is a flag, and then a lease if that is set, or else a result as JSON and as text. */
@@ -296,6 +299,12 @@ public final class IdempotentCall {
         end(lease, new Request().text(null));
     }
 
+    private void refuseInTransaction() {
+        if (!options.withoutDb()) {
+            Keeper.refuseUnrecordedWork(key, Keeper.UNRECORDED_ADVICE);
+        }
+    }
+
     private IdempotentCall with(CallOptions changed) {
         return new IdempotentCall(client, key, changed);
     }
@@ -315,21 +324,19 @@ public final class IdempotentCall {
             endWithoutResult(lease);
             return value;
         }
-        ResultFormat.Encoded<T> result = new ResultFormat.Encoded<>(ResultFormat.Encoding.UNENCODABLE, null, value);
+        ResultFormat.Encoded result = ResultFormat.Encoded.NONE;
         try {
             result = format.encode(lease, value, Mistakes.Moment.AFTER);
-            return result.value();
+            return value;
         } finally {
-            ReleaseObservers.tell(lease, true);
             end(lease, result.write(new Request()));
         }
     }
 
     private static <T, E extends Exception> T perform(Lease lease, Work<T, E> work) throws E, InterruptedException {
         lease.deferRelease();
-        Runnable leave = () -> { };
+        Runnable leave = PlainWork.begin();
         try {
-            leave = PlainWork.begin(lease);
             return Runner.finished(work.run(lease), lease);
         } catch (Throwable failure) {
             endWithoutResult(lease);

@@ -265,8 +265,8 @@ public final class Job {
 
     /**
      * Says that the work is unrelated to the database transaction around it, because its effect is outside the
-     * database. The job stays done if that transaction rolls back. Without this option or {@link #in}, a job with a
-     * period or a key throws {@link ConfigException} inside an open transaction, before its work.
+     * database. The job stays done if that transaction rolls back. Without this option or {@link #in}, a job inside an
+     * open transaction throws {@link ConfigException} before its work.
      *
      * @return a copy with this option
      */
@@ -290,6 +290,7 @@ public final class Job {
      * @return the job in that database, which needs the tables of {@link DoneTable} and {@link Fence}
      */
     public DatabaseJob in(DataSource dataSource) {
+        Arguments.refuseWithoutDb(spec.has(Option.WITHOUT_DB));
         return new DatabaseJob(SpringJobs.withDatabase(this), Arguments.required(dataSource, "dataSource"), null);
     }
 
@@ -341,7 +342,7 @@ public final class Job {
      */
     public <T, E extends Exception> JobResult<T> run(Work<T, E> work) throws E, InterruptedException {
         Arguments.required(work, "work");
-        return runIfBegun(spec.begin().await(), work, () -> false);
+        return runHere(work, () -> false);
     }
 
     /**
@@ -372,7 +373,7 @@ public final class Job {
     public <T> CompletableFuture<JobResult<T>> runAsync(Work<T, ? extends Exception> work, Executor executor) {
         Arguments.required(work, "work");
         CompletableFuture<JobResult<T>> future = new CompletableFuture<>();
-        return Runner.submit(future, executor, () -> runIfBegun(spec.begin().await(), work, future::isDone));
+        return Runner.submit(future, executor, () -> runHere(work, future::isDone));
     }
 
     /**
@@ -386,6 +387,14 @@ public final class Job {
 
     JobSpec spec() {
         return spec;
+    }
+
+    private <T, E extends Exception> JobResult<T> runHere(Work<T, E> work, BooleanSupplier isCancelled)
+            throws E, InterruptedException {
+        if (!spec.has(Option.DB) && !spec.has(Option.WITHOUT_DB)) {
+            Keeper.refuseUnrecordedWork(spec.name(), Keeper.UNRECORDED_ADVICE);
+        }
+        return runIfBegun(spec.begin().await(), work, isCancelled);
     }
 
     private <T, E extends Exception> JobResult<T> runIfBegun(Reply first, Work<T, E> work, BooleanSupplier isCancelled)

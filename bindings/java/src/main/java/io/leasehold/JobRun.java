@@ -96,10 +96,12 @@ public final class JobRun {
         return stop;
     }
 
-    /** Finishes the run, as a success if {@code failure} is {@code null}. A cooldown replaces the job's own. */
-    void end(String failure, Duration cooldown) {
-        boolean isLoss = LeaseLostException.class.getName().equals(failure);
-        end(failure, isLoss ? Cause.LOSS : Cause.WORK, cooldown, () -> false);
+    /**
+     * Finishes the run, as a success if {@code failure} is {@code null}. {@code thrown} is the work's exception, if it
+     * had one. A cooldown replaces the job's own.
+     */
+    void end(String failure, Throwable thrown, Duration cooldown) {
+        end(failure, Stops.mayBeLoss(thrown) ? Cause.LOSS : Cause.WORK, cooldown, () -> false);
     }
 
     /**
@@ -118,9 +120,6 @@ public final class JobRun {
     private enum Cause { WORK, STOP, LOSS }
 
     private void end(String failure, Cause cause, Duration cooldown, BooleanSupplier isCancelled) {
-        if (failure == null) {
-            ReleaseObservers.tell(lease, true);
-        }
         Request request = new Request().text(failure == null ? null : Request.wellFormed(failure))
                 .duration(cooldown == null ? lease.deferredCooldown() : cooldown)
                 .flag(cause == Cause.STOP).flag(cause == Cause.LOSS);

@@ -47,12 +47,19 @@ record JobSpec(ClientHandle client, String name, Map<Option, Object> options) {
         return set(option, count);
     }
 
+    boolean has(Option option) {
+        return options.containsKey(option);
+    }
+
     JobSpec in(ZoneId zone) {
         return set(Option.ZONE, zoneName(Arguments.required(zone, "zone")));
     }
 
     /** Starts a call whose result is a flag, and then a lease if that is set or else a skip. */
     Call begin() {
+        if (options.get(Option.KEY) instanceof String key && !has(Option.VERBATIM)) {
+            Keys.check(key, "the job " + Request.wellFormed(name));
+        }
         checkZoneOnce();
         return client.call(Native::beginJob, request());
     }

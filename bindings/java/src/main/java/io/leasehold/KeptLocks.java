@@ -5,6 +5,7 @@ import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -40,9 +41,19 @@ final class KeptLocks {
     final class Block {
         private final long id = lastBlock.incrementAndGet();
         private final AtomicBoolean hasLeft = new AtomicBoolean();
+        private final Set<Keeper> keepers = ConcurrentHashMap.newKeySet();
 
         private Block() {
             users.incrementAndGet();
+        }
+
+        /** Returns whether a transaction that is still open keeps the block's leases. */
+        boolean isKept() {
+            return keepers.stream().anyMatch(Keeper::isOpen);
+        }
+
+        private boolean isOf(KeptLocks machine) {
+            return machine == KeptLocks.this;
         }
 
         /** Ends the block. Any thread may call this, also repeatedly, and after the transactions have ended. */
@@ -63,13 +74,13 @@ final class KeptLocks {
         users.incrementAndGet();
     }
 
-    void end(WorkScope transaction) {
+    void end(Keeper transaction) {
         finish(Native::endKeeping, transaction.id());
     }
 
     /** Returns the limit of a wait on this thread, or {@code null} if there is none. */
     Duration waitLimit(LeaseLock lock, Mode mode, Duration wait) {
-        return Native.invoke(Native::waitLimit, handle, describe(NONE, lock, mode, wait, WorkScope.open())).duration();
+        return Native.invoke(Native::waitLimit, handle, describe(NONE, lock, mode, wait, Keeper.known())).duration();
     }
 
     /** Borrows the names that the machine lends, and acquires the others. Returns {@code null} if a try fails. */
@@ -103,7 +114,7 @@ final class KeptLocks {
     }
 
     /** Gives a lease a block, unless it has one. {@code around} has the transactions in which it was acquired. */
-    void adopt(LeaseLock lock, Mode mode, Lease lease, List<WorkScope> around) {
+    void adopt(LeaseLock lock, Mode mode, Lease lease, List<Keeper> around) {
         if (lease.block() == null) {
             Block block = new Block();
             leases.put(block.id, lease);
@@ -113,14 +124,27 @@ final class KeptLocks {
     }
 
     /** Asks that a transaction keep a lease, and returns whether it does. */
-    boolean keep(LeaseLock lock, Lease lease, WorkScope transaction) {
-        adopt(lock, Mode.WAIT, lease, WorkScope.open());
+    boolean keep(LeaseLock lock, Lease lease, Keeper transaction) {
+        Block earlier = lease.block();
+        if (earlier != null && !earlier.isOf(this)) {
+            // The lease has outlived the transactions in which it was acquired, or has come from another thread.
+            if (earlier.isKept() || lease.isMadeOfOthers()) {
+                return false;
+            }
+            lease.setBlock(null);
+            earlier.leave();
+        }
+        adopt(lock, Mode.WAIT, lease, Keeper.known());
         Request request = new Request().number(lease.block().id).number(transaction.id());
-        return Native.invoke(Native::keepBlock, handle, request).flag();
+        boolean isKept = Native.invoke(Native::keepBlock, handle, request).flag();
+        if (isKept) {
+            lease.block().keepers.add(transaction);
+        }
+        return isKept;
     }
 
     /** Notes that a transaction passes the fence of a lease, or claims its row. */
-    void noteFence(Lease lease, WorkScope transaction) {
+    void noteFence(Lease lease, Keeper transaction) {
         Native.invoke(Native::keepBlock, handle, new Request().number(fenceOf(lease)).number(transaction.id()));
     }
 
@@ -142,7 +166,7 @@ final class KeptLocks {
 
     /** Returns the names that the store must grant. */
     private List<String> enter(Block block, LeaseLock lock, Mode mode) {
-        Request request = describe(block.id, lock, mode, null, WorkScope.open()).duration(Duration.ZERO);
+        Request request = describe(block.id, lock, mode, null, Keeper.known()).duration(Duration.ZERO);
         Reply answer = Native.invoke(Native::enterBlock, handle, request);
         return switch (answer.text()) {
             case "borrow" -> List.of();
@@ -166,12 +190,12 @@ final class KeptLocks {
         due.forEach(Lease::releaseIfKept);
     }
 
-    private static Request describe(long block, LeaseLock lock, Mode mode, Duration wait, List<WorkScope> around) {
+    private static Request describe(long block, LeaseLock lock, Mode mode, Duration wait, List<Keeper> around) {
         return describe(block, lock.describe(new Request().number(lock.client().id())), mode, wait, around);
     }
 
     /** Completes a request that has a client and a lock. {@code read_request} in {@code kept.rs} reads it. */
-    private static Request describe(long block, Request request, Mode mode, Duration wait, List<WorkScope> around) {
+    private static Request describe(long block, Request request, Mode mode, Duration wait, List<Keeper> around) {
         long connection = mode == Mode.BEGINS || mode == Mode.JOINED ? ANY_CONNECTION : NONE;
         request.duration(wait).flag(mode == Mode.JOINED).number(around.size());
         around.forEach(transaction -> request.number(transaction.id()));

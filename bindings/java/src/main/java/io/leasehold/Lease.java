@@ -15,7 +15,10 @@ import java.util.function.Consumer;
 
 /**
  * A held lock, or the locks of {@link Leasehold#lockAll}. It is renewed on a native thread until it is released or
- * lost. Any thread may release it. The garbage collector never does, but a lease that it finds is logged.
+ * lost. Any thread may release it. Neither the garbage collector nor {@link Leasehold#close()} ends it.
+ *
+ * <p>An open transaction {@linkplain LeaseLock keeps} an exclusive lease. Its release then returns at once, and takes
+ * effect when that transaction ends.
  *
  * <p>To limit a lease that nobody may release, use {@link LeaseLock#maxHold} or {@link #setDeadline}. If a lease is
  * lost before the call that acquires it returns or its future completes, that call throws {@link LeaseLostException};
@@ -46,7 +49,8 @@ public final class Lease implements AutoCloseable {
     private volatile Duration deferredCooldown;
     /** Whether a transaction releases this lease when it ends. */
     private volatile boolean isKept;
-    private volatile boolean warnsInWork;
+    /** The lock, if the transactions that this lease is used in must keep it, and its holder has not released it. */
+    private volatile LeaseLock keepable;
     private volatile boolean hasCommitted;
     private volatile boolean isSettled;
 
@@ -180,6 +184,11 @@ public final class Lease implements AutoCloseable {
         parts.forEach(part -> new Call(Native::ensure, part.handle, request).awaitUninterruptibly());
     }
 
+    /** Asks the store, and throws only if the lease is lost. */
+    void confirm() {
+        parts.forEach(part -> new Call(Native::confirmLease, part.handle).awaitUninterruptibly());
+    }
+
     /** Renews the lease now, and throws {@link LeaseLostException} if the store no longer has it. */
     void renew() {
         new Call(Native::renew, handle).awaitUninterruptibly();
@@ -261,6 +270,7 @@ public final class Lease implements AutoCloseable {
      */
     public void releaseWithCooldown(Duration cooldown) {
         Arguments.duration(cooldown, "cooldown");
+        leaveIfKept();
         if (isMadeOfOthers()) {
             releaseParts(cooldown);
         } else if (isKept) {
@@ -275,6 +285,7 @@ public final class Lease implements AutoCloseable {
 
     /** {@return a future of <code>release()</code>} Cancelling it does not stop the release. */
     public CompletableFuture<Void> releaseAsync() {
+        leaveIfKept();
         if (isMadeOfOthers() || isKept) {
             try {
                 release();
@@ -337,6 +348,10 @@ public final class Lease implements AutoCloseable {
         return isReleased.get();
     }
 
+    boolean isKept() {
+        return isKept;
+    }
+
     KeptLocks.Block block() {
         return block;
     }
@@ -366,19 +381,26 @@ public final class Lease implements AutoCloseable {
         }
     }
 
-    /** Makes a release inside work with {@code db} log a warning. */
-    void warnIfReleasedInWork() {
-        warnsInWork = true;
+    /** Leaves the release to the transactions that keep this lease. */
+    void leaveToKeepers() {
+        keepable = null;
+        parts.forEach(Lease::noteKept);
+        block.leave();
+    }
+
+    /** Makes a transaction keep this lease if the lease is released inside it. {@code null} takes that back. */
+    void setKeepable(LeaseLock lock) {
+        keepable = lock;
     }
 
     boolean hasDeadline() {
         return hasDeadline;
     }
 
-    /** Leaves it to the application to end this lease. {@code acquirer} is {@code null} for the result of a future. */
-    Lease watched(ClientState client, Thread acquirer) {
+    /** Leaves it to the application to end this lease. */
+    Lease watched(ClientState client) {
         if (!isMadeOfOthers()) {
-            grant = Grant.of(client, this, acquirer);
+            grant = Grant.of(client, this);
         }
         return this;
     }
@@ -395,7 +417,7 @@ public final class Lease implements AutoCloseable {
 
     /** Turns a write lease into a read lease. One that a transaction keeps stays exclusive. */
     void downgrade() {
-        if (isMadeOfOthers() || isKept) {
+        if (isMadeOfOthers() || isKept || offerToTransactions()) {
             return;
         }
         HANDOFFS.incrementAndGet();
@@ -456,8 +478,24 @@ public final class Lease implements AutoCloseable {
         return hasCommitted ? new LeaseLostAfterCommitException(name(), lost) : lost;
     }
 
-    private boolean isMadeOfOthers() {
+    boolean isMadeOfOthers() {
         return parts.get(0) != this;
+    }
+
+    /** Returns whether a transaction keeps this lease: a current one, or the one in which it was acquired. */
+    private boolean offerToTransactions() {
+        LeaseLock lock = keepable;
+        if (lock == null || isReleased()) {
+            return false;
+        }
+        Keeper.keepInCurrent(lock, this);
+        return block != null && block.isKept();
+    }
+
+    private void leaveIfKept() {
+        if (offerToTransactions()) {
+            leaveToKeepers();
+        }
     }
 
     private void noteLoss(Throwable error) {
@@ -503,15 +541,6 @@ public final class Lease implements AutoCloseable {
     }
 
     private Call startRelease(Duration cooldown) {
-        WorkScope scope = WorkScope.working();
-        // The starter warns of a release in any transaction of Spring.
-        if (warnsInWork && scope != null && !scope.isSprings() && !isSettled && !isReleased()) {
-            Map<String, String> details = Map.of("name", name(), "transaction", "work with db",
-                    "advice", "use in(dataSource).run(..) on the lock, which keeps it until the commit");
-            Mistakes.withoutThrowing(
-                    () -> Mistakes.atCaller("released-before-commit", Mistakes.Moment.DURING, isStrict, details));
-        }
-        ReleaseObservers.tell(this, false);
         return handOff(Native::release, new Request().duration(cooldown));
     }
 }

@@ -2,7 +2,6 @@ package io.leasehold;
 
 import java.time.Duration;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -21,8 +20,11 @@ import javax.sql.DataSource;
  * <p>Each acquire is a holder of its own, so a thread that acquires twice waits for itself. {@link #reentrant()}
  * gives a lock that belongs to a thread.
  *
- * <p>If {@code run} of an exclusive lock ends inside work {@linkplain #in in a database}, the lease lasts until that
- * transaction ends. Its thread may take the lock again meanwhile.
+ * <p>An open transaction of the thread <i>keeps</i> an exclusive lock that is acquired or released inside it: the lease
+ * lasts until the transaction ends, and a loss rolls that back. The thread may take the lock again meanwhile. This
+ * holds for work {@linkplain #in in a database} and for Spring's transactions, in which a wait without a limit also
+ * ends after two TTLs. At MySQL's {@code REPEATABLE READ}, such a lock throws {@link ConfigException} if the
+ * transaction may have read already. {@link #withoutDb()} turns all of this off.
  *
  * <p>An interrupt ends a blocking wait. Cancelling a future, or ending it with {@code orTimeout}, does the same. Both
  * leave the queue, and release a grant that comes too late. So does a future of a lease whose stages have all ended
@@ -181,6 +183,7 @@ public final class LeaseLock {
      * @return the lock in that database, which needs the table of {@link Fence}
      */
     public DatabaseLock in(DataSource dataSource) {
+        Arguments.refuseWithoutDb(options.withoutDb());
         return new DatabaseLock(this, Arguments.required(dataSource, "dataSource"), null);
     }
 
@@ -259,7 +262,6 @@ public final class LeaseLock {
      */
     public <T> CompletableFuture<T> runAsync(Work<T, ? extends Exception> work, Executor executor) {
         Arguments.required(work, "work");
-        warnIfInWork();
         Duration limit = waitLimit(Mode.WAIT, null);
         return Runner.submit(executor, () -> runHere(limit, work));
     }
@@ -280,7 +282,6 @@ public final class LeaseLock {
     public <T> CompletableFuture<T> runAsync(Duration wait, Work<T, ? extends Exception> work, Executor executor) {
         Arguments.duration(wait, "wait");
         Arguments.required(work, "work");
-        warnIfInWork();
         return Runner.submit(executor, () -> run(wait, work));
     }
 
@@ -291,7 +292,7 @@ public final class LeaseLock {
      * @throws InterruptedException if the thread is interrupted
      */
     public Lease acquire() throws InterruptedException {
-        return watch(withoutWork().take(Mode.WAIT, null, Call::await), Thread.currentThread());
+        return watch(withoutWork().take(Mode.WAIT, null, Call::await));
     }
 
     /**
@@ -304,13 +305,13 @@ public final class LeaseLock {
      */
     public Lease acquire(Duration wait) throws InterruptedException {
         Lease lease = withoutWork().take(Mode.WAIT, Arguments.duration(wait, "wait"), Call::await);
-        return watch(lease, Thread.currentThread());
+        return watch(lease);
     }
 
     /** {@return the lease if the lock is free now} An unreachable store is an exception, never an empty result. */
     public Optional<Lease> tryAcquire() {
         Lease lease = withoutWork().take(Mode.TRY, null, Call::awaitUninterruptibly);
-        return Optional.ofNullable(watch(lease, Thread.currentThread()));
+        return Optional.ofNullable(watch(lease));
     }
 
     /** {@return a future of <code>acquire()</code>} */
@@ -345,8 +346,8 @@ public final class LeaseLock {
 
     /** {@return a future of <code>tryAcquire()</code>} */
     public CompletableFuture<Optional<Lease>> tryAcquireAsync() {
-        withoutWork();
-        Function<Reply, Optional<Lease>> read = reply -> Optional.ofNullable(watch(read(reply), null));
+        withoutWork().refuseOldSnapshot();
+        Function<Reply, Optional<Lease>> read = reply -> Optional.ofNullable(watch(read(reply)));
         Consumer<Optional<Lease>> discard = lease -> lease.ifPresent(Lease::discard);
         return GrantFuture.start(() -> Call.async(() -> start(Mode.TRY, null), read, discard),
                 lease -> lease.map(Lease::isValid).orElse(true), discard);
@@ -399,76 +400,53 @@ public final class LeaseLock {
     }
 
     private CompletableFuture<Lease> acquireLater(Duration wait) {
+        refuseOldSnapshot();
         return GrantFuture.start(
-                () -> Call.async(() -> start(Mode.WAIT, wait), reply -> watch(read(reply), null), Lease::discard),
+                () -> Call.async(() -> start(Mode.WAIT, wait), reply -> watch(read(reply)), Lease::discard),
                 Lease::isValid, Lease::discard);
     }
 
-    Lease watch(Lease lease, Thread acquirer) {
-        return lease == null ? null : asHandle(lease).watched(client.state(), acquirer);
+    /** Notes that the application releases this lease itself. */
+    Lease watch(Lease lease) {
+        if (lease != null && isKeepable()) {
+            lease.setKeepable(this);
+        }
+        return lease == null ? null : lease.watched(client.state());
     }
 
-    /** Notes that the application releases this lease itself. */
-    Lease asHandle(Lease lease) {
-        if (isExclusive()) {
-            lease.warnIfReleasedInWork();
+    /** Makes this thread's transactions keep a lease of this lock: the current ones, and those at its release. */
+    void keepInTransactions(Lease lease) {
+        if (isKeepable()) {
+            lease.setKeepable(this);
+            Keeper.keepInCurrent(this, lease);
         }
-        return lease;
+    }
+
+    /** Call it before the store is asked. A lease that is only borrowed is no newer than before. */
+    void refuseOldSnapshot() {
+        if (isKeepable()) {
+            Keeper.refuseOldSnapshot(this);
+        }
     }
 
     boolean interruptsOnLoss() {
         return options.interruptOnLoss();
     }
 
-    boolean isWithoutDb() {
-        return options.withoutDb();
-    }
-
     boolean isExclusive() {
         return !target.kind().equals("read") && !target.kind().equals("semaphore");
     }
 
+    private boolean isKeepable() {
+        return isExclusive() && !options.withoutDb();
+    }
+
     private <T, E extends Exception> T runHere(Duration wait, Work<T, E> work) throws E, InterruptedException {
-        return runBlock(take(Mode.WAIT, wait, Call::await), work);
-    }
-
-    /** Like {@link #runUnder}, but a transaction whose work this thread is doing takes over the lease. */
-    <T, E extends Exception> T runBlock(Lease granted, Work<T, E> work) throws E, InterruptedException {
-        if (WorkScope.open().isEmpty()) {
-            return runUnder(granted, work);
-        }
-        return this.<T, E>runUnder(granted, lease -> {
-            beginInWork(lease);
-            try {
-                return Runner.finished(work.run(lease), lease);
-            } finally {
-                // The enclosing work may catch an exception, and commit what the block has written.
-                keepInWork(lease);
-            }
-        });
-    }
-
-    /** Begins a block that will end with {@link #keepInWork}. Until then, its holder may still release the lease. */
-    void beginInWork(Lease lease) {
-        WorkScope scope = WorkScope.working();
-        if (scope != null) {
-            scope.keep(this, lease);
-        }
-    }
-
-    /** Leaves the release to the transaction whose work this thread is doing. Returns whether that is possible. */
-    boolean keepInWork(Lease lease) {
-        WorkScope scope = WorkScope.working();
-        if (scope == null || lease.isReleased() || !scope.keep(this, lease)) {
-            return false;
-        }
-        scope.takeOverPlain(lease);
-        return true;
+        return runUnder(take(Mode.WAIT, wait, Call::await), work);
     }
 
     private <T> CompletableFuture<T> runLater(Duration wait, Work<T, ? extends Exception> work) {
         Arguments.required(work, "work");
-        warnIfInWork();
         return Runner.async(() -> start(Mode.WAIT, wait), reply -> runUnder(read(reply), work));
     }
 
@@ -504,15 +482,23 @@ public final class LeaseLock {
 
     /** Acquires on this thread, or returns {@code null} if a try fails. Its transactions lend the names they keep. */
     <E extends Exception> Lease take(Mode mode, Duration wait, Waiter<E> waiter) throws E {
-        if (WorkScope.open().isEmpty()) {
-            return read(waiter.await(start(mode, wait)));
+        boolean hasDb = mode == Mode.BEGINS || mode == Mode.JOINED;
+        KeptLocks.Acquire<E> acquire = rest -> {
+            if (!hasDb) {
+                rest.refuseOldSnapshot();
+            }
+            return read(waiter.await(rest.start(mode, wait)));
+        };
+        Lease lease = Keeper.isAnyOpen() ? Keeper.keptLocks().take(this, mode, acquire) : acquire.run(this);
+        if (lease != null && !hasDb) {
+            keepInTransactions(lease);
         }
-        return WorkScope.keptLocks().<E>take(this, mode, rest -> read(waiter.await(rest.start(mode, wait))));
+        return lease;
     }
 
     /** Returns the lease if the transactions of this thread lend all of its names, or else {@code null}. */
     Lease borrowKept() {
-        return WorkScope.open().isEmpty() ? null : WorkScope.keptLocks().take(this, Mode.TRY, rest -> null);
+        return Keeper.isAnyOpen() ? Keeper.keptLocks().take(this, Mode.TRY, rest -> null) : null;
     }
 
     Call start(Mode mode, Duration wait) {
@@ -544,15 +530,7 @@ public final class LeaseLock {
 
     /** Returns the limit of a wait, or {@code null}. The transactions of this thread may set one. */
     Duration waitLimit(Mode mode, Duration wait) {
-        return WorkScope.open().isEmpty() ? wait : WorkScope.keptLocks().waitLimit(this, mode, wait);
-    }
-
-    void warnIfInWork() {
-        if (isExclusive() && WorkScope.working() != null) {
-            Mistakes.atCaller("detached-lock-in-work", Mistakes.Moment.DURING, client.isStrict(), Map.of(
-                    "method", "runAsync", "name", String.join(", ", target.names()),
-                    "advice", "use in(dataSource).run(..) on the lock"));
-        }
+        return !options.withoutDb() && Keeper.isAnyOpen() ? Keeper.keptLocks().waitLimit(this, mode, wait) : wait;
     }
 
     static Lease read(Reply reply) {

@@ -29,12 +29,6 @@ import java.util.function.Supplier;
  * deletes the copy. On Windows, the next JVM deletes the copy.
  */
 public final class Leasehold implements AutoCloseable {
-    /**
-     * How long a closed client renews a lease that may be in use. One in a static field looks the same, and must not
-     * keep the application's next deployment out for ever.
-     */
-    private static final Duration CLOSE_GRACE = Duration.ofMinutes(10);
-
     private final String store;
     private final boolean hasUrl;
     private final ClientHandle handle;
@@ -229,24 +223,15 @@ public final class Leasehold implements AutoCloseable {
      * does not wait for work in progress, which keeps its leases: they are renewed and can be released, and jobs are
      * recorded. The client disconnects after the last has ended.
      *
-     * <p>That has no time limit for {@code run}, jobs and reentrant locks. Any other lease or term is renewed for 10
-     * more minutes, or not at all if the calling thread itself acquired it or no code can release it. It then ends
-     * with its TTL.
-     *
-     * <p>Idempotent calls and ShedLock runs have no time limit either. A warning is logged if leases are still held. A
-     * client that the program no longer refers to also disconnects after its last lease.
+     * <p>That has no time limit: a lease that nobody releases is renewed until the JVM exits. A warning is logged if
+     * leases are still held. A client that the program no longer refers to also disconnects after its last lease.
      */
     @Override
     public void close() {
-        close(CLOSE_GRACE);
-    }
-
-    void close(Duration grace) {
         Background.loadClasses();
         try {
             handle.call(Native::close, new Request()).awaitUninterruptibly();
         } finally {
-            handle.state().closed(grace);
             Logs.flush();
         }
     }
@@ -278,6 +263,10 @@ public final class Leasehold implements AutoCloseable {
 
     /** The options of a client. Unlike the other classes, it is not thread-safe. */
     public static final class Builder {
+        /** The variables that decide whom a client without a URL shares its locks with. */
+        private static final List<String> SELECT_LOCKS =
+                List.of("LEASEHOLD_STORE", "LEASEHOLD_NAMESPACE", "LEASEHOLD_CONFIG");
+
         private String url;
         private String namespace;
         private Duration timeout;
@@ -443,7 +432,7 @@ public final class Leasehold implements AutoCloseable {
         public Leasehold connect() {
             NativeLibrary.load();
             Logs.updateLevel();
-            warnOfIgnoredVariables();
+            reportIgnoredVariables();
             // Java has no environment variables apart from those of the process.
             Request request = new Request().number(0).text(url).text(namespace).duration(timeout).text(program)
                     .text(user).text(password).text(trusted)
@@ -473,14 +462,15 @@ public final class Leasehold implements AutoCloseable {
         }
 
         /** Libraries that load a {@code .env} file set system properties, because a JVM cannot set variables. */
-        private void warnOfIgnoredVariables() {
+        private void reportIgnoredVariables() {
             for (String name : System.getProperties().stringPropertyNames()) {
                 boolean isOverridden = name.equals("LEASEHOLD_STORE") && url != null
                         || name.equals("LEASEHOLD_NAMESPACE") && namespace != null
                         || name.equals("LEASEHOLD_STRICT") && strict != null;
                 boolean isSet = name.startsWith("LEASEHOLD_") && !System.getProperty(name, "").isEmpty();
                 if (isSet && !isOverridden && System.getenv(name) == null) {
-                    Mistakes.before("ignored-option", strict == null ? Mistakes.isStrictByDefault() : strict, null,
+                    String mistake = url == null && SELECT_LOCKS.contains(name) ? "other-store" : "ignored-option";
+                    Mistakes.before(mistake, strict == null ? Mistakes.isStrictByDefault() : strict, null,
                             Map.of("option", "the system property " + name,
                                     "advice", "it must be an environment variable; or use Leasehold.builder()"));
                 }

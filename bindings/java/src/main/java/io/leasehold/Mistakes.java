@@ -1,6 +1,5 @@
 package io.leasehold;
 
-import java.lang.System.Logger.Level;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
@@ -15,7 +14,7 @@ public final class Mistakes {
     private Mistakes() {
     }
 
-    /** When a mistake is noticed, which decides what {@code strict} does about it. */
+    /** When a mistake is noticed, which decides whether it can be an error. */
     public enum Moment {
         /** An error still prevents the work or its commit. */
         BEFORE,
@@ -34,7 +33,7 @@ public final class Mistakes {
      * @param place what identifies the place in the application, or {@code null} to warn every time
      * @param details the details of the text, by name
      * @return the text, if there is any to log
-     * @throws ConfigException instead of a warning, under {@code strict}
+     * @throws ConfigException for a refusal, and instead of a warning under {@code strict}
      */
     public static Optional<String> report(
             String mistake, Moment moment, boolean isStrict, String place, Map<String, String> details) {
@@ -49,20 +48,6 @@ public final class Mistakes {
         around.forEach(transaction -> request.number(transaction.handle()));
         String text = Native.invoke(Native::report, Native.NO_HANDLE, request).text();
         return text.isEmpty() ? Optional.empty() : Optional.of(text);
-    }
-
-    /**
-     * Runs a report for a job or a call without {@code db} that has its lease, but has not begun its work.
-     *
-     * @param report the report, which may throw
-     */
-    public static void beforePlainWork(Runnable report) {
-        Runnable resume = PlainWork.suspend();
-        try {
-            report.run();
-        } finally {
-            resume.run();
-        }
     }
 
     /** {@return what <code>LEASEHOLD_STRICT</code> says} */
@@ -90,7 +75,7 @@ public final class Mistakes {
         return (user instanceof Job job ? job.spec().client() : ((IdempotentCall) user).client()).isStrict();
     }
 
-    /** Logs a mistake, or throws under {@code strict}. */
+    /** Logs a mistake, or throws if it is a refusal or the client has {@code strict}. */
     static void before(String mistake, boolean isStrict, String place, Map<String, String> details) {
         report(mistake, Moment.BEFORE, isStrict, place, details).ifPresent(Logs::warn);
     }
@@ -100,7 +85,7 @@ public final class Mistakes {
         report(mistake, Moment.AFTER, false, null, details).ifPresent(Logs::warn);
     }
 
-    /** Reports a mistake in running work, at the application's current line, which becomes the detail "at". */
+    /** Reports a mistake at the application's current line, which becomes the detail "at". */
     static void atCaller(String mistake, Moment moment, boolean isStrict, Map<String, String> details) {
         String place = StackWalker.getInstance(StackWalker.Option.RETAIN_CLASS_REFERENCE).walk(frames -> frames
                 .filter(frame -> isApplication(frame.getDeclaringClass())).findFirst().map(Object::toString)
@@ -108,15 +93,6 @@ public final class Mistakes {
         Map<String, String> located = new HashMap<>(details);
         located.put("at", place);
         report(mistake, moment, isStrict, place, located).ifPresent(Logs::warn);
-    }
-
-    /** Runs a report from code that must go on, such as a release. The engine still stops the commit of the work. */
-    static void withoutThrowing(Runnable report) {
-        try {
-            report.run();
-        } catch (ConfigException refusal) {
-            Logs.LOGGER.log(Level.DEBUG, "the work will be rolled back", refusal);
-        }
     }
 
     private static boolean isApplication(Class<?> type) {

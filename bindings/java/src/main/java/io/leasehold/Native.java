@@ -65,6 +65,8 @@ final class Native {
 
     static native byte[] ensure(long handle, byte[] request);
 
+    static native byte[] confirmLease(long handle, byte[] request);
+
     static native byte[] renew(long handle, byte[] request);
 
     static native byte[] downgrade(long handle, byte[] request);
@@ -74,8 +76,6 @@ final class Native {
     static native byte[] release(long handle, byte[] request);
 
     static native byte[] discard(long handle, byte[] request);
-
-    static native byte[] letExpire(long handle, byte[] request);
 
     static native byte[] forgetLease(long handle, byte[] request);
 
@@ -135,8 +135,6 @@ final class Native {
 
     static native byte[] resign(long handle, byte[] request);
 
-    static native byte[] letTermExpire(long handle, byte[] request);
-
     static native byte[] fenceStatements(long handle, byte[] request);
 
     static native byte[] newTransaction(long handle, byte[] request);
@@ -151,6 +149,8 @@ final class Native {
 
     static native byte[] keepLease(long handle, byte[] request);
 
+    static native byte[] hasSnapshot(long handle, byte[] request);
+
     static native byte[] connectionWait(long handle, byte[] request);
 
     static native byte[] refuseConnection(long handle, byte[] request);
@@ -164,6 +164,8 @@ final class Native {
     static native byte[] endTransaction(long handle, byte[] request);
 
     static native byte[] databaseSql(long handle, byte[] request);
+
+    static native byte[] sqlEffects(long handle, byte[] request);
 
     static native byte[] newKeptLocks(long handle, byte[] request);
 

@@ -3,13 +3,12 @@ package io.leasehold;
 import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.Map;
 import java.util.function.Function;
 import javax.sql.DataSource;
 
 /** A transaction on a borrowed connection, which the binding begins and ends. Closing it returns the connection. */
 final class OwnTransaction implements AutoCloseable {
-    private static final boolean HAS_SPRING_JDBC = isPresent("org.springframework.jdbc.datasource.ConnectionHolder");
-
     private final DataSource source;
     private final Connection connection;
     private final ConnectionClaim claim;
@@ -35,6 +34,20 @@ final class OwnTransaction implements AutoCloseable {
         this.source = source;
         this.connection = connection;
         claim = new ConnectionClaim(connection);
+    }
+
+    /** Throws if work with a transaction of its own would run beside an open one of Spring. */
+    static void refuseBesideSpring(String name) {
+        if (Spring.isTransactionOpen()) {
+            refuseUnjoined(name);
+        }
+    }
+
+    static void refuseUnjoined(String name) {
+        Mistakes.atCaller("unjoined-transaction", Mistakes.Moment.BEFORE, false, Map.of("name", name,
+                "framework", "Spring", "tools", "a JdbcTemplate or JPA",
+                "advice", "set db = true in an annotation or use a LeaseholdTemplate, instead of in(dataSource); to"
+                        + " commit it separately, call it with the propagation NOT_SUPPORTED"));
     }
 
     /** Borrows a connection for work under a lease. */
@@ -88,9 +101,9 @@ final class OwnTransaction implements AutoCloseable {
      * @throws FailedResult if the work has returned a failure
      */
     <H, T, E extends Exception> T commit(H holder, DatabaseWork<H, T, E> work,
-            Function<T, ResultFormat.Encoded<?>> result) throws E, SQLException, InterruptedException {
+            Function<T, ResultFormat.Encoded> result) throws E, SQLException, InterruptedException {
         T value;
-        ResultFormat.Encoded<?> encoded;
+        ResultFormat.Encoded encoded;
         Runnable leave = scope.enter(transaction);
         try {
             try {
@@ -128,7 +141,7 @@ final class OwnTransaction implements AutoCloseable {
     private <H, T, E extends Exception> T perform(H holder, DatabaseWork<H, T, E> work)
             throws E, SQLException, InterruptedException {
         WorkConnection lent = new WorkConnection(scope);
-        if (HAS_SPRING_JDBC) {
+        if (Spring.HAS_JDBC) {
             spring = SpringJdbc.bind(lease.name(), source, lent.view());
         }
         try {
@@ -162,15 +175,6 @@ final class OwnTransaction implements AutoCloseable {
             }
         } catch (SQLException | RuntimeException error) {
             Logs.LOGGER.log(isClean ? Level.WARNING : Level.DEBUG, "cannot return a database connection", error);
-        }
-    }
-
-    private static boolean isPresent(String type) {
-        try {
-            Class.forName(type, false, OwnTransaction.class.getClassLoader());
-            return true;
-        } catch (ClassNotFoundException | LinkageError absent) {
-            return false;
         }
     }
 

@@ -2,7 +2,7 @@ package io.leasehold;
 
 /**
  * Knows whether this thread is in the work of a job or an idempotent call without {@code db}. An error there would make
- * the next caller repeat that work, so {@code strict} only warns.
+ * the next caller repeat that work, so {@code strict} leaves a warning as it is.
  */
 final class PlainWork {
     private static final ThreadLocal<Boolean> IS_INNERMOST = new ThreadLocal<>();
@@ -10,11 +10,8 @@ final class PlainWork {
     private PlainWork() {
     }
 
-    /** Notes that such work begins, unless {@code strict} refuses it. The result notes its end. */
-    static Runnable begin(Lease lease) {
-        if (lease.isStrict()) {
-            ReleaseObservers.askBeforeJob(lease);
-        }
+    /** Notes that such work begins. The result notes its end. */
+    static Runnable begin() {
         return set(true);
     }
 

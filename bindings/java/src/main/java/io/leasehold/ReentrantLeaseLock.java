@@ -186,6 +186,7 @@ public final class ReentrantLeaseLock implements Lock {
         } catch (LeaseLostException lost) {
             if (lost.reason() == LeaseLostException.Reason.HELD_TOO_LONG) {
                 holds.remove(name);
+                hold.lease.setKeepable(null);
                 hold.lease.releaseAsync();
                 Mistakes.before("missing-unlock", hold.lease.isStrict(), null, Map.of("name", name));
             }
@@ -227,7 +228,7 @@ public final class ReentrantLeaseLock implements Lock {
 
     private boolean enterWith(Lease lease) {
         if (lease != null) {
-            count(holds.add(name, lock.asHandle(lease)), 1);
+            count(holds.add(name, lease), 1);
         }
         return lease != null;
     }

@@ -1,7 +1,9 @@
 package io.leasehold;
 
+import java.util.HashMap;
 import java.util.Map;
 import java.util.Optional;
+import java.util.function.Function;
 
 /**
  * How the result of an idempotent call is stored: as text, or as the JSON of a codec.
@@ -15,16 +17,13 @@ final class ResultFormat<T> {
     /** How {@code idempotent.rs} should read a result. */
     enum Encoding { TEXT, JSON, UNENCODABLE }
 
-    /** What is stored, and the value that the first caller gets. */
-    record Encoded<T>(Encoding encoding, String text, T value) {
+    /** What is stored. */
+    record Encoded(Encoding encoding, String text) {
+        static final Encoded NONE = new Encoded(Encoding.UNENCODABLE, null);
+
         Request write(Request request) {
             return request.text(encoding.name()).text(text);
         }
-    }
-
-    @FunctionalInterface
-    private interface Reporter {
-        void report(String mistake, Map<String, String> details);
     }
 
     private ResultFormat(JsonCodec<T> codec) {
@@ -41,10 +40,17 @@ final class ResultFormat<T> {
     }
 
     /** Throws under {@code strict} for a result that a repeat would not get, unless {@code moment} is too late. */
-    Encoded<T> encode(Lease lease, T value, Mistakes.Moment moment) {
-        Reporter reporter = (mistake, details) ->
-                Mistakes.report(mistake, moment, lease.isStrict(), null, details).ifPresent(Logs::warn);
-        return codec == null ? encodeText(lease, value, reporter) : encodeJson(lease, value, reporter);
+    Encoded encode(Lease lease, T value, Mistakes.Moment moment) {
+        Function<String, Encoded> unencodable = cause -> {
+            Map<String, String> details = new HashMap<>(Map.of("name", lease.name(), "cause", cause));
+            if (codec != null && value != null) {
+                details.put("type", value.getClass().getName());
+                details.put("advice", "declare and return a type that its codec keeps, like a record");
+            }
+            Mistakes.report("unencodable-result", moment, lease.isStrict(), null, details).ifPresent(Logs::warn);
+            return Encoded.NONE;
+        };
+        return codec == null ? encodeText((String) value, unencodable) : encodeJson(value, unencodable);
     }
 
     /** Reads a stored result, which the engine gives in both forms. */
@@ -60,41 +66,29 @@ final class ResultFormat<T> {
         }
     }
 
-    private Encoded<T> encodeText(Lease lease, T value, Reporter reporter) {
+    private static Encoded encodeText(String value, Function<String, Encoded> unencodable) {
         if (value == null) {
-            return new Encoded<>(Encoding.JSON, "null", null);
+            return new Encoded(Encoding.JSON, "null");
         }
         try {
-            Request.requireUnicode((String) value);
-            return new Encoded<>(Encoding.TEXT, (String) value, value);
+            Request.requireUnicode(value);
+            return new Encoded(Encoding.TEXT, value);
         } catch (IllegalArgumentException notUnicode) {
-            return unencodable(lease, value, notUnicode.getMessage(), reporter);
+            return unencodable.apply(notUnicode.getMessage());
         }
     }
 
-    private Encoded<T> encodeJson(Lease lease, T value, Reporter reporter) {
+    private Encoded encodeJson(T value, Function<String, Encoded> unencodable) {
         String json;
-        T decoded;
         Optional<String> change;
         try {
             json = Arguments.required(codec.toJson(value), "the JSON");
             Request.requireUnicode(json);
-            decoded = codec.fromJson(json);
-            change = RoundTrip.change(codec, value, json, decoded);
+            change = RoundTrip.change(codec, value, json, codec.fromJson(json));
         } catch (Exception | StackOverflowError failure) {
             // Its message may quote the result.
-            return unencodable(lease, value, "its codec has thrown " + failure.getClass().getName(), reporter);
+            return unencodable.apply("its codec has thrown " + failure.getClass().getName());
         }
-        if (change.isEmpty()) {
-            return new Encoded<>(Encoding.JSON, json, decoded);
-        }
-        reporter.report("changed-result", Map.of("name", lease.name(), "type", value.getClass().getName(),
-                "change", change.get(), "advice", "return a type that its codec keeps, like a record"));
-        return new Encoded<>(Encoding.JSON, json, value);
-    }
-
-    private Encoded<T> unencodable(Lease lease, T value, String cause, Reporter reporter) {
-        reporter.report("unencodable-result", Map.of("name", lease.name(), "cause", cause));
-        return new Encoded<>(Encoding.UNENCODABLE, null, value);
+        return change.isPresent() ? unencodable.apply(change.get()) : new Encoded(Encoding.JSON, json);
     }
 }

@@ -17,7 +17,7 @@ final class RunStop {
 
     /** Does the work of a run on this thread, where {@link #interrupt} reaches it. */
     <T, E extends Exception> T perform(Job.Work<T, E> work, JobRun run) throws E, InterruptedException {
-        Runnable leave = PlainWork.begin(run.lease());
+        Runnable leave = PlainWork.begin();
         setWorker(Thread.currentThread());
         try {
             return work.run(run);

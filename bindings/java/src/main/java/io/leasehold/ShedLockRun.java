@@ -77,6 +77,17 @@ public final class ShedLockRun {
      * @param cooldown the time from now for which other runs are kept out
      */
     public void end(String failure, Duration cooldown) {
-        run.end(failure, cooldown);
+        run.end(failure, null, cooldown);
+    }
+
+    /**
+     * Like {@link #end}, for a task that has thrown.
+     *
+     * @param thrown its exception
+     * @param reason what to record instead of the exception's class, or {@code null}
+     * @param cooldown the time from now for which other runs are kept out
+     */
+    public void fail(Throwable thrown, String reason, Duration cooldown) {
+        run.end(reason == null ? thrown.getClass().getName() : reason, thrown, cooldown);
     }
 }

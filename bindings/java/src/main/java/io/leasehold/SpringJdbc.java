@@ -3,12 +3,10 @@ package io.leasehold;
 import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.util.HashSet;
 import java.util.List;
-import java.util.Map;
-import java.util.Set;
 import javax.sql.DataSource;
 import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.jdbc.datasource.ConnectionProxy;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionSynchronizationUtils;
@@ -26,7 +24,8 @@ final class SpringJdbc implements TransactionSynchronization {
     private final ConnectionHolder holder;
     /** The callbacks of an enclosing scope, or {@code null} if there is none. */
     private List<TransactionSynchronization> suspended;
-    private Set<Object> earlierResources;
+    /** The connection of a transaction that only reads, is over or is a test's, or else {@code null}. */
+    private Object displaced;
     private List<TransactionSynchronization> callbacks = List.of();
 
     private SpringJdbc(String name, DataSource source, Connection connection) {
@@ -36,18 +35,16 @@ final class SpringJdbc implements TransactionSynchronization {
         holder.setSynchronizedWithTransaction(true);
     }
 
-    /** Returns {@code null} if Spring's code stays with a transaction of the caller. */
     static SpringJdbc bind(String name, DataSource source, Connection connection) {
-        if (!TransactionSynchronizationManager.isActualTransactionActive()) {
-            SpringJdbc binding = new SpringJdbc(name, source, connection);
-            if (binding.begin()) {
-                return binding;
-            }
-        }
-        Mistakes.atCaller("unjoined-transaction", Mistakes.Moment.DURING, false, Map.of("name", name,
-                "framework", "Spring", "tools", "a JdbcTemplate or JPA",
-                "advice", "set db = true in an annotation or use a LeaseholdTemplate, instead of in(dataSource)"));
-        return null;
+        SpringJdbc binding = new SpringJdbc(name, source, connection);
+        binding.begin();
+        return binding;
+    }
+
+    /** Returns whether a connection of Spring's current transaction reads the data of an earlier time. */
+    static boolean hasSnapshot() {
+        return TransactionSynchronizationManager.getResourceMap().values().stream().anyMatch(
+                bound -> bound instanceof ConnectionHolder holder && hasSnapshot(holder));
     }
 
     @Override
@@ -67,17 +64,10 @@ final class SpringJdbc implements TransactionSynchronization {
 
     /** Takes the connection away from Spring. {@link #complete} must follow. */
     void unbind() {
-        boolean hasUsedAnother = TransactionSynchronizationManager.getResourceMap().entrySet().stream().anyMatch(
-                bound -> bound.getValue() instanceof ConnectionHolder other
-                        && !earlierResources.contains(bound.getKey()) && !isReadOnly(other));
         TransactionSynchronizationUtils.triggerBeforeCompletion();
         callbacks = TransactionSynchronizationManager.getSynchronizations();
         TransactionSynchronizationManager.clearSynchronization();
         TransactionSynchronizationManager.unbindResourceIfPossible(source);
-        if (hasUsedAnother) {
-            Mistakes.withoutThrowing(
-                    () -> Mistakes.atCaller("other-data-source", Mistakes.Moment.DURING, false, Map.of("name", name)));
-        }
     }
 
     /** Tells the callbacks how the transaction has ended. It throws nothing, because the work may be committed. */
@@ -98,33 +88,49 @@ final class SpringJdbc implements TransactionSynchronization {
         }
     }
 
-    private static boolean isReadOnly(ConnectionHolder other) {
-        try {
-            return other.getConnectionHandle() != null && other.getConnection().isReadOnly();
-        } catch (SQLException closed) {
+    private static boolean hasSnapshot(ConnectionHolder holder) {
+        if (holder.getConnectionHandle() == null) {
             return false;
+        }
+        holder.requested();
+        try {
+            Connection connection = holder.getConnection();
+            return !isUnused(connection) && Connections.hasSnapshot(connection);
+        } catch (SQLException broken) {
+            // The transaction's next statement fails too, with Spring's own exception.
+            return false;
+        } finally {
+            holder.released();
         }
     }
 
-    private boolean begin() {
+    /** A question would make a lazy connection choose its database. Only its text shows that it has none yet. */
+    private static boolean isUnused(Connection connection) {
+        return connection instanceof ConnectionProxy && connection.toString().startsWith("Lazy Connection proxy");
+    }
+
+    private void begin() {
         if (TransactionSynchronizationManager.isSynchronizationActive()) {
             suspended = TransactionSynchronizationManager.getSynchronizations();
             suspended.forEach(TransactionSynchronization::suspend);
             TransactionSynchronizationManager.clearSynchronization();
         }
         // A transaction manager without synchronization leaves its connection bound.
-        if (TransactionSynchronizationManager.hasResource(source)) {
+        if (TransactionSynchronizationManager.hasResource(source)
+                && !TransactionSynchronizationManager.isActualTransactionActive()) {
             resumeEnclosing();
-            return false;
+            OwnTransaction.refuseUnjoined(name);
         }
+        displaced = TransactionSynchronizationManager.unbindResourceIfPossible(source);
         resume();
         TransactionSynchronizationManager.initSynchronization();
         TransactionSynchronizationManager.registerSynchronization(this);
-        earlierResources = new HashSet<>(TransactionSynchronizationManager.getResourceMap().keySet());
-        return true;
     }
 
     private void resumeEnclosing() {
+        if (displaced != null) {
+            TransactionSynchronizationManager.bindResource(source, displaced);
+        }
         if (suspended != null) {
             TransactionSynchronizationManager.initSynchronization();
             for (TransactionSynchronization callback : suspended) {

@@ -36,6 +36,16 @@ public final class SpringLocks {
     }
 
     /**
+     * Asks the store about a lease before a commit.
+     *
+     * @param lease the lease
+     * @throws LeaseLostException if it is lost; an outage is no loss
+     */
+    public static void confirm(Lease lease) {
+        lease.confirm();
+    }
+
+    /**
      * Returns whether a lease has one of a lock's names, in the same namespace.
      *
      * @param lock the lock

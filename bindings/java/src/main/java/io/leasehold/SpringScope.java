@@ -52,36 +52,33 @@ public final class SpringScope {
         scope = new WorkScope(source, connection, refresher);
     }
 
-    /** {@return whether this thread is inside any work with <code>db</code>, even if its transaction is suspended} */
-    public static boolean isInsideWork() {
-        return WorkScope.isInsideWork();
-    }
-
-    /** {@return whether the work that this thread is doing is in Spring's current transaction} */
-    public static boolean isWorking() {
-        WorkScope working = WorkScope.working();
-        return working != null && working.isSprings();
+    /** {@return whether Spring's transaction is the application's, and may still commit changes} */
+    public static boolean isTransactionOpen() {
+        return Spring.isTransactionOpen();
     }
 
     /**
-     * Begins the work of a lock that will end with {@link #keep} or {@link #keepFenced}.
+     * Refuses a call or a job without {@code db} inside an open transaction.
      *
-     * @param lock the lock
-     * @param lease its lease
+     * @param name its name
+     * @param advice the fix
+     */
+    public static void refuseUnrecordedWork(String name, String advice) {
+        Keeper.refuseUnrecordedWork(name, advice);
+    }
+
+    /**
+     * Treats a lease that was acquired {@linkplain LeaseLock#withoutDb() apart} as a lock without {@code db} inside
+     * this thread's transactions. They keep it, or it is refused.
+     *
+     * @param lock the lock, without that option
+     * @param lease its lease, which the caller still closes
      */
     public static void begin(LeaseLock lock, Lease lease) {
-        lock.beginInWork(lease);
-    }
-
-    /**
-     * Leaves the release of a lock without {@code db} to the transaction whose work this thread is doing.
-     *
-     * @param lock the lock
-     * @param lease its lease, which the caller still closes
-     * @return whether there is such a transaction, and the lock is exclusive
-     */
-    public static boolean keep(LeaseLock lock, Lease lease) {
-        return lock.keepInWork(lease);
+        if (!lease.parts().stream().allMatch(Lease::isKept)) {
+            lock.refuseOldSnapshot();
+        }
+        lock.keepInTransactions(lease);
     }
 
     /**

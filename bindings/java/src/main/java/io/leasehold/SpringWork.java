@@ -173,17 +173,6 @@ public final class SpringWork {
     }
 
     /**
-     * Finds the application's method that is passing some work to the starter.
-     *
-     * @param call the call
-     * @param work the work
-     * @return the method's name
-     */
-    public static String functionOf(IdempotentCall call, Object work) {
-        return call.client().state().keyWarnings().functionOf(work);
-    }
-
-    /**
      * Returns the key of a call, with its client's namespace.
      *
      * @param call the call
@@ -331,7 +320,7 @@ public final class SpringWork {
          * @throws SQLException if the database fails
          */
         public Object close(Object value) throws SQLException {
-            ResultFormat.Encoded<Object> result;
+            ResultFormat.Encoded result;
             try {
                 result = call == null ? null : format.encode(lease(), value, Mistakes.Moment.DURING);
             } catch (RuntimeException | Error refusal) {
@@ -341,7 +330,7 @@ public final class SpringWork {
             leave.run();
             transaction.close(result);
             isFinished = true;
-            return result == null ? value : result.value();
+            return value;
         }
 
         /**

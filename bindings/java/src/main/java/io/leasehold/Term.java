@@ -78,9 +78,9 @@ public final class Term implements AutoCloseable {
         return handle;
     }
 
-    /** Leaves it to the application to end this term. {@code acquirer} is {@code null} for the result of a future. */
-    Term watched(ClientState client, String name, Thread acquirer) {
-        grant = Grant.of(client, this, name, acquirer);
+    /** Leaves it to the application to end this term. */
+    Term watched(ClientState client, String name) {
+        grant = Grant.of(client, this, name);
         return this;
     }
 

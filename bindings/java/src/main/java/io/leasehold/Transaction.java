@@ -77,8 +77,8 @@ final class Transaction {
     static Transaction of(Subject subject, Connection connection, Boundaries boundaries) throws SQLException {
         CallOptions again = subject.again();
         Request request = describe(connection).flag(boundaries.isJoined()).duration(subject.maxIdle())
-                .duration(subject.waitFor()).flag(again != null)
-                .flag(again != null && again.fingerprint() != null).text(again == null ? null : again.fingerprint())
+                .duration(subject.waitFor()).flag(again != null);
+        CallOptions.Fingerprint.write(again == null ? null : again.fingerprint(), request)
                 .text(again == null ? null : again.canonical());
         Reply created = Native.invoke(Native::newTransaction, subject.lease().handle(), request);
         Transaction transaction = new Transaction(created, connection, boundaries);
@@ -128,13 +128,18 @@ final class Transaction {
         Native.invoke(Native::keepLease, handle, new Request().number(lease.handle()));
     }
 
+    /** Returns whether a lock that the work takes now may be newer than what the transaction reads. */
+    boolean hasSnapshot() {
+        return Native.invoke(Native::hasSnapshot, handle).flag();
+    }
+
     /** Runs a phase to its last step. After an exception, the engine has asked for the rollback. */
     Step run(Phase phase) throws SQLException {
         return run(phase, request -> { });
     }
 
     /** Ends work that has succeeded. {@code result} is {@code null} for a lock or a job. */
-    void close(ResultFormat.Encoded<?> result) throws SQLException {
+    void close(ResultFormat.Encoded result) throws SQLException {
         run(Phase.CLOSE, result == null ? request -> request.text(null) : result::write);
     }
 

@@ -3,26 +3,21 @@ package io.leasehold;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Objects;
 import java.util.Set;
-import java.util.concurrent.atomic.AtomicLong;
 import javax.sql.DataSource;
 
 /**
  * An open database transaction that has work with {@code db}, as the locks and calls on its thread find it. Only that
  * thread uses it.
  */
-final class WorkScope {
-    private static final ThreadLocal<List<WorkScope>> OPEN = new ThreadLocal<>();
+final class WorkScope extends Keeper {
     private static final ThreadLocal<WorkScope> WORKING = new ThreadLocal<>();
-    private static final AtomicLong LAST_ID = new AtomicLong();
     /** It is longer than any limit that enclosing work can have, and the engine never loosens one. */
     private static final Duration NO_IDLE_LIMIT = Duration.ofDays(24);
 
-    private final long id = LAST_ID.incrementAndGet();
     /** It is {@code null} if Spring does not show where the connection is from. */
     private final DataSource source;
     private final Connection connection;
@@ -32,8 +27,6 @@ final class WorkScope {
     private final Set<Lease> watched = new HashSet<>();
     /** The leases whose fences or rows this transaction has locked. */
     private final Set<Lease> claimed = new HashSet<>();
-    /** It is {@code null} until this thread takes a lock while the transaction is open. */
-    private KeptLocks kept;
     /** The lock that has begun this transaction, and its lease. They are {@code null} for other work. */
     private LeaseLock ownLock;
     private Lease ownLease;
@@ -49,22 +42,17 @@ final class WorkScope {
         this.connection = connection;
         this.refresher = refresher;
         isFresh = !isSprings();
-        if (OPEN.get() == null) {
-            OPEN.set(new ArrayList<>());
-        }
-        OPEN.get().add(this);
     }
 
-    /** Returns the open transactions of this thread, including suspended ones. */
+    /** Returns this thread's open transactions that have work with {@code db}, including suspended ones. */
     static List<WorkScope> open() {
-        List<WorkScope> open = OPEN.get();
-        return open == null ? List.of() : open;
+        return known().stream().filter(WorkScope.class::isInstance).map(WorkScope.class::cast).toList();
     }
 
     /** Returns the transaction whose work this thread is doing, or {@code null} if there is none or it is suspended. */
     static WorkScope working() {
         WorkScope scope = WORKING.get();
-        return scope == null || scope.isSuspended ? null : scope;
+        return scope == null || scope.isSuspended || !scope.isOpen() ? null : scope;
     }
 
     /** Like {@link #working}, and also returns a transaction of Spring that goes on after its work has returned. */
@@ -80,29 +68,9 @@ final class WorkScope {
                 .orElse(null);
     }
 
-    /** Returns whether this thread is inside any work, even that of a suspended transaction. */
-    static boolean isInsideWork() {
-        return WORKING.get() != null;
-    }
-
     /** Returns the outermost work that this thread is doing in each of its transactions. */
     static List<Transaction> runningWork() {
         return open().stream().map(scope -> scope.outermostWork).filter(Objects::nonNull).toList();
-    }
-
-    /** Returns the machine that this thread's open transactions share. There must be such a transaction. */
-    static KeptLocks keptLocks() {
-        List<WorkScope> open = open();
-        KeptLocks shared = open.stream().map(scope -> scope.kept).filter(Objects::nonNull).findFirst()
-                .orElseGet(KeptLocks::new);
-        for (int index = 0; index < open.size(); index++) {
-            open.get(index).join(shared, open.subList(0, index));
-        }
-        return shared;
-    }
-
-    long id() {
-        return id;
     }
 
     Connection connection() {
@@ -168,28 +136,22 @@ final class WorkScope {
         ownLease = lease;
     }
 
-    /** Asks that a lease last until this transaction ends, and returns whether it will. */
-    boolean keep(LeaseLock lock, Lease lease) {
-        return keptLocks().keep(lock, lease, this);
-    }
-
-    /** Takes a {@linkplain #keep kept} lease from its holder, who then cannot release it. Later locks may borrow it. */
+    /** Takes a {@linkplain #keep kept} lease with {@code db} from its holder. Later locks may borrow it. */
     void takeOver(Lease lease) {
-        for (Lease part : lease.parts()) {
-            watched.add(part);
-            part.noteKept();
-        }
-        lease.block().leave();
+        watched.addAll(lease.parts());
+        lease.leaveToKeepers();
     }
 
-    /** Like {@link #takeOver}, for a lock without {@code db} whose block ends inside the work. */
-    void takeOverPlain(Lease lease) {
-        for (Lease part : lease.parts()) {
-            if (!claimed.contains(part)) {
-                outermostWork.keep(part);
-            }
+    @Override
+    boolean hasSnapshot() {
+        return outermostWork.hasSnapshot();
+    }
+
+    @Override
+    void watch(Lease part) {
+        if (watched.add(part) && !claimed.contains(part)) {
+            outermostWork.keep(part);
         }
-        takeOver(lease);
     }
 
     /** Notes that the failed work of a joined lock could not be undone. */
@@ -209,15 +171,15 @@ final class WorkScope {
     /** Notes that a lease's work locks its rows here. Throws if that would wait for this thread's own transaction. */
     void claim(Lease lease) throws SQLException {
         claimed.add(lease);
-        if (kept != null) {
-            kept.noteFence(lease, this);
+        if (kept() != null) {
+            kept().noteFence(lease, this);
         }
         if (open().size() < 2) {
             return;
         }
         List<Long> inside = keptLocks().transactionsPastFence(lease);
         for (WorkScope other : open()) {
-            if (other != this && !other.isEnding && inside.contains(other.id) && isSameDatabase(other.connection)) {
+            if (other != this && !other.isEnding && inside.contains(other.id()) && isSameDatabase(other.connection)) {
                 Native.invoke(Native::refuseOtherConnection, Native.NO_HANDLE, new Request().text(lease.name()));
             }
         }
@@ -228,28 +190,16 @@ final class WorkScope {
         isEnding = true;
     }
 
-    /** Releases the kept leases. It throws nothing, because the work may be committed. */
+    @Override
     void end() {
-        List<WorkScope> open = OPEN.get();
-        if (open != null && open.remove(this) && open.isEmpty()) {
-            OPEN.remove();
-        }
-        if (kept == null) {
-            return;
-        }
-        if (ownLease != null && ownLease.block() != null) {
+        if (kept() != null && ownLease != null && ownLease.block() != null) {
             ownLease.block().leave();
         }
-        kept.end(this);
-        kept = null;
+        super.end();
     }
 
-    private void join(KeptLocks shared, List<WorkScope> around) {
-        if (kept != null) {
-            return;
-        }
-        kept = shared;
-        shared.begin();
+    @Override
+    void joined(KeptLocks shared, List<Keeper> around) {
         claimed.forEach(lease -> shared.noteFence(lease, this));
         if (ownLease != null && !ownLease.isReleased()) {
             shared.adopt(ownLock, LeaseLock.Mode.BEGINS, ownLease, around);

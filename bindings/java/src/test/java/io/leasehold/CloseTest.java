@@ -93,23 +93,19 @@ class CloseTest extends WithClients {
     }
 
     @Test
-    void onlyScopedWorkOutlastsTheGracePeriod() throws Exception {
-        Lease stored = result(client.lock("stored").ttl(SHORT).acquireAsync());
-        client.lock("scoped").ttl(SHORT).run(lease -> {
-            client.close(ZERO);
-            until(() -> !stored.isValid());
-            return lease.check();
-        });
-    }
-
-    @Test
-    void aLeaseThatNoCodeCanReleaseEndsWithItsTtl() throws Exception {
+    void aLeaseIsRenewedAfterTheCloseWhoeverHasIt() throws Exception {
+        Lease own = client.lock("own").ttl(SHORT).acquire();
         result(client.lock(name).ttl(SHORT).acquireAsync());
+        result(inThread(client.lock("ended").ttl(SHORT).reentrant()::tryLock));
         client.close();
         until(() -> {
             System.gc();
-            Thread.sleep(500);
-            return other.inspect(name).holders().isEmpty();
+            Thread.sleep(100);
+            return warnings.contain("was dropped");
         });
+        assertThrows(TimedOutException.class, () -> other.lock(name).acquire(PAST_SHORT));
+        assertThat(other.list("")).containsExactlyInAnyOrder("own", name, "ended");
+        own.release();
+        assertThat(isFree("own")).isTrue();
     }
 }

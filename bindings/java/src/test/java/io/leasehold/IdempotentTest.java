@@ -67,8 +67,8 @@ class IdempotentTest extends WithClients {
     }
 
     @Test
-    void theFirstCallerGetsTheDecodedValueToo() throws Exception {
-        assertThat(client.idempotent("a").run(NUMBERS, lease -> 17)).isEqualTo(17L);
+    void theFirstCallerGetsItsOwnValueAndARepeatTheDecodedOne() throws Exception {
+        assertThat(client.idempotent("a").run(NUMBERS, lease -> 17)).isEqualTo(17);
         assertThat(result(other.idempotent("a").runAsync(NUMBERS, IdempotentTest::repeated))).isEqualTo(17L);
     }
 

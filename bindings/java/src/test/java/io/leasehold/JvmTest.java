@@ -41,6 +41,21 @@ class JvmTest extends WithClients {
         }
     }
 
+    static final class ClosesWhileHolding {
+        public static void main(String[] args) throws Exception {
+            try (Leasehold client = Leasehold.connect(args[0])) {
+                System.out.println("holding " + client.lock("a").acquire().name());
+            }
+        }
+    }
+
+    @Test
+    void exitsWhileAClosedClientRenewsALease() throws Exception {
+        try (Child child = Child.jvm(directory, ClosesWhileHolding.class, url)) {
+            assertThat(child.succeed()).contains("holding a");
+        }
+    }
+
     static final class WorksInItsHook {
         public static void main(String[] args) throws Exception {
             Lease lease = Leasehold.connect(args[0]).lock("a").ttl(SHORT).acquire();

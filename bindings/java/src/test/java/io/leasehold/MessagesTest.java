@@ -81,13 +81,19 @@ class MessagesTest extends WithClients {
         public static void main(String[] args) {
             List.of("STORE", "NAMESPACE", "SCOPE").forEach(name -> System.setProperty("LEASEHOLD_" + name, "secret"));
             Leasehold.connect("memory:").close();
+            try {
+                Leasehold.connect().close();
+            } catch (ConfigException refusal) {
+                System.out.println("refused " + refusal.code());
+            }
         }
     }
 
     @Test
-    void aVariableThatIsOnlyASystemPropertyIsReported() throws Exception {
+    void aVariableThatIsOnlyASystemPropertyIsRefusedIfItSelectsTheStore() throws Exception {
         try (Child child = new Child(directory, Map.of(), Child.jvmCommand(List.of(), LoadsDotenv.class))) {
-            assertThat(child.succeed()).contains("property LEASEHOLD_NAMESPACE", "property LEASEHOLD_SCOPE")
+            assertThat(child.succeed())
+                    .contains("property LEASEHOLD_NAMESPACE", "property LEASEHOLD_SCOPE", "refused LH0588")
                     .doesNotContain("LEASEHOLD_STORE", "secret");
         }
     }

@@ -1,5 +1,7 @@
 package io.leasehold;
 
+import static io.leasehold.support.Refusals.assertRefused;
+import static io.leasehold.support.Refusals.never;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -14,9 +16,12 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReadWriteLock;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -80,38 +85,151 @@ class NestedWorkTest extends WithClients {
             assertThat(List.of("kept-a", "b")).allMatch(this::isFree);
             assertThat(ledger.effects()).isEqualTo(1);
         }
-        assertThat(warnings.all()).singleElement().asString().contains("db");
+        assertThat(warnings.all()).isEmpty();
     }
 
     @Test
-    void aHandleStaysItsUsersAndAnEarlyReleaseIsReported() throws Exception {
-        Warnings warnings = new Warnings("early-handle");
+    void aHandleLastsUntilItsReleaseAndTheEndOfTheTransaction() throws Exception {
+        List<String> kept = List.of("closed", "async", "moved", "entered", "open");
         try (Ledger ledger = new Ledger("sqlite")) {
             List<Lease> handles = new ArrayList<>();
             client.idempotent("pay").in(ledger.source()).run((lease, connection) -> {
                 for (int round = 0; round < 2; round++) {
-                    client.lock("early-handle").acquire().close();
-                    assertThat(isFree("early-handle")).isTrue();
+                    client.lock("closed").acquire().close();
                 }
-                client.lock("late").run(Lease::check);
+                client.lock("async").acquireAsync().join().close();
+                Lease moved = client.lock("moved").acquire();
+                Await.result(Await.inThread(() -> moved.releaseAsync().join()));
+                Lock entered = client.lock("entered").reentrant();
+                entered.lock();
+                entered.unlock();
+                client.lock("open").failOpen().acquire().close();
+                assertThat(kept).noneMatch(this::isFree);
                 handles.add(client.lock("late").acquire());
                 return null;
             });
+            assertThat(kept).allMatch(this::isFree);
             assertThat(handles.get(0).isValid()).isTrue();
-            handles.get(0).close();
+            client.idempotent("refund").in(ledger.source()).run((lease, connection) -> {
+                handles.get(0).close();
+                assertThat(isFree("late")).isFalse();
+                return null;
+            });
             assertThat(isFree("late")).isTrue();
         }
-        assertThat(warnings.all()).singleElement().asString().contains("released inside work", "NestedWorkTest");
     }
 
     @Test
-    void aLockOnAnotherThreadIsReported() throws Exception {
-        Warnings warnings = new Warnings("async-lock");
+    void aWriterThatKeepsItsReadLockStaysExclusive() throws Exception {
         try (Ledger ledger = new Ledger("sqlite")) {
-            client.idempotent("pay").in(ledger.source())
-                    .run((lease, connection) -> client.lock("async-lock").runAsync(Lease::name).join());
+            ReadWriteLock both = client.lock("a").reentrantReadWrite();
+            client.idempotent("pay").in(ledger.source()).run((lease, connection) -> {
+                both.writeLock().lock();
+                both.readLock().lock();
+                both.writeLock().unlock();
+                assertThat(Await.result(Await.inThread(other.readLock("a")::tryAcquire))).isEmpty();
+                both.readLock().unlock();
+                return null;
+            });
+            assertThat(isFree("a")).isTrue();
         }
-        assertThat(warnings.all()).singleElement().asString().contains("does not last until the commit");
+    }
+
+    @Test
+    void aLockWithoutDbIsNeitherKeptNorLimited() throws Exception {
+        try (Ledger ledger = new Ledger("sqlite")) {
+            LeaseLock unrelated = client.lock("a").withoutDb();
+            client.idempotent("pay").in(ledger.source()).run((lease, connection) -> {
+                unrelated.run(Lease::check);
+                assertThat(isFree("a")).isTrue();
+                assertThat(unrelated.waitLimit(LeaseLock.Mode.WAIT, null)).isNull();
+                return null;
+            });
+            assertThatThrownBy(() -> unrelated.in(ledger.source())).isInstanceOf(IllegalStateException.class);
+        }
+    }
+
+    @Test
+    void aPoolsThreadIsNotInTheTransactionOfAnotherTask() throws Exception {
+        ExecutorService threads = Executors.newSingleThreadExecutor();
+        try (Ledger ledger = new Ledger("postgres")) {
+            DataSource pool = ledger.source();
+            DatabaseWork<Lease, String, Exception> failing = (lease, connection) -> {
+                client.lock("kept").run(held -> Ledger.book(connection));
+                throw new IOException("declined");
+            };
+            assertThatThrownBy(() -> client.idempotent("first").in(pool).run((lease, connection) -> {
+                client.lock("a").run(Lease::check);
+                // The pool starts its thread here, and would pass on anything that is inherited.
+                assertThat(Await.result(threads.submit(client.lock("a")::tryAcquire))).isEmpty();
+                Await.result(threads.submit(() -> client.lock("b").in(pool).run(BOOK)));
+                return failing.run(lease, connection);
+            })).isInstanceOf(IOException.class);
+            assertThat(ledger.effects()).isEqualTo(1);
+
+            threads.submit(() -> client.idempotent("second").in(pool).run(failing));
+            Await.result(threads.submit(() -> client.idempotent("third").run(lease -> "sent")));
+            Await.result(threads.submit(() -> client.lock("kept").in(pool).run(BOOK)));
+            assertThat(other.list("")).isEmpty();
+            assertThat(ledger.effects()).isEqualTo(2);
+        } finally {
+            threads.shutdown();
+        }
+    }
+
+    @Test
+    void aCallOrAJobWithoutDbIsRefusedAndTheWorkGoesOn() throws Exception {
+        try (Ledger ledger = new Ledger("sqlite")) {
+            IdempotentCall mail = client.idempotent("mail");
+            Job report = client.job("report").key("1");
+            client.idempotent("pay").in(ledger.source()).run((lease, connection) -> {
+                assertRefused("LH0542", () -> mail.run(held -> never()))
+                        .hasMessageContainingAll("NestedWorkTest", "withoutDb()");
+                assertRefused("LH0542", () -> report.run(run -> never()));
+                assertThatThrownBy(report.runAsync(run -> never(), Runnable::run)::join).hasMessageContaining("LH0542");
+                assertThat(mail.withoutDb().run(held -> "sent")).isEqualTo("sent");
+                assertRefused("LH0542", () -> mail.run(held -> never()));
+                assertThat(report.withoutDb().run(run -> 1)).isEqualTo(new JobResult.Ran<>(1));
+                return Ledger.book(connection);
+            });
+            assertThat(ledger.effects()).isEqualTo(1);
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"mysql", "mariadb"})
+    void aLockWithoutDbIsRefusedAtRepeatableRead(String kind) throws Exception {
+        try (Ledger ledger = new Ledger(kind)) {
+            LeaseLock lock = client.lock("a");
+            client.idempotent("pay").in(ledger.source()).run((lease, connection) -> {
+                assertRefused("LH0543", () -> lock.run(held -> never())).hasMessageContaining("withoutDb");
+                assertRefused("LH0543", lock::tryAcquire);
+                assertRefused("LH0543", lock::acquireAsync);
+                assertRefused("LH0543", lock.reentrant()::lock);
+                assertRefused("LH0543", lock.failOpen()::acquire);
+                lock.withoutDb().run(Lease::check);
+                client.semaphore("permit", 2).run(Lease::check);
+                lock.in(ledger.source()).run(BOOK);
+                return lock.run(held -> Ledger.book(connection));
+            });
+            assertThat(ledger.effects()).isEqualTo(2);
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aBrokenLockRollsBack(boolean isClosed) throws Exception {
+        try (Ledger ledger = new Ledger("sqlite")) {
+            assertThatThrownBy(() -> client.idempotent("pay").in(ledger.source()).run((lease, connection) -> {
+                Lease held = client.lock("a").acquire();
+                if (isClosed) {
+                    held.close();
+                }
+                other.breakLease("a", held.token());
+                return Ledger.book(connection);
+            })).isInstanceOf(LeaseLostException.class);
+            assertThat(ledger.effects()).isZero();
+        }
     }
 
     @ParameterizedTest
@@ -130,13 +248,11 @@ class NestedWorkTest extends WithClients {
     }
 
     @Test
-    void theWaitIsLimitedOnceALeaseIsKept() throws Exception {
+    void theWaitIsLimitedFromTheFirstLock() throws Exception {
         try (Ledger ledger = new Ledger("sqlite"); Lease busy = other.lock("b").acquire()) {
-            assertThatThrownBy(() -> client.idempotent("pay").in(ledger.source()).run((lease, connection) -> {
-                client.lock("a").run(Lease::check);
-                return client.lock(busy.name()).ttl(Duration.ofSeconds(1)).run(held -> "never");
-            })).isInstanceOf(BusyException.class);
-            assertThat(isFree("a")).isTrue();
+            assertThatThrownBy(() -> client.idempotent("pay").in(ledger.source()).run((lease, connection) ->
+                    client.lock(busy.name()).ttl(Duration.ofSeconds(1)).run(held -> "never")))
+                    .isInstanceOf(BusyException.class);
         }
     }
 
@@ -160,14 +276,14 @@ class NestedWorkTest extends WithClients {
     }
 
     @Test
-    void aLeaseThatItsBlockReleasesIsNotKept() throws Exception {
+    void aLeaseThatItsBlockReleasesIsStillKept() throws Exception {
         try (Ledger ledger = new Ledger("sqlite")) {
             client.idempotent("pay").in(ledger.source()).run((lease, connection) -> {
                 client.lock("a").run(Lease::check);
                 for (LeaseLock lock : List.of(client.lock("b"), client.lockAll("a", "b"))) {
                     lock.run(held -> {
                         held.release();
-                        assertThat(List.of("a", "b")).filteredOn(this::isFree).containsExactly("b");
+                        assertThat(List.of("a", "b")).noneMatch(this::isFree);
                         client.lock("b").acquire().close();
                         return null;
                     });

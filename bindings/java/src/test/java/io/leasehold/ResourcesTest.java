@@ -35,7 +35,7 @@ class ResourcesTest {
     /** An application, which each deployment loads anew together with the binding. */
     public static final class Application implements Callable<Object> {
         private static Leasehold client;
-        private static Lease forgotten;
+        private static Lease outlasting;
 
         @Override
         public Object call() throws Exception {
@@ -43,10 +43,9 @@ class ResourcesTest {
             client.lock("a").runAsync(lease -> lease.onLost(lost -> { })).get();
             client.job("job").run(run -> null);
             client.election("leader").campaignAsync().get().close();
-            forgotten = client.semaphore("forgotten", 100).ttl(ofSeconds(1)).acquire();
-            client.semaphore("dropped", 100).ttl(ofSeconds(1)).acquire().onLost(lost -> { });
+            outlasting = client.lock("outlasting").acquire().onLost(lost -> { });
             client.close();
-            return forgotten.name();
+            return outlasting;
         }
     }
 
@@ -65,17 +64,21 @@ class ResourcesTest {
         private static WeakReference<ClassLoader> deploy() throws Exception {
             URL[] path = Stream.of(Leasehold.class, Application.class)
                     .map(type -> type.getProtectionDomain().getCodeSource().getLocation()).toArray(URL[]::new);
-            try (URLClassLoader loader = new URLClassLoader(path, ClassLoader.getPlatformClassLoader())) {
+            URLClassLoader loader = new URLClassLoader(path, ClassLoader.getPlatformClassLoader());
+            AutoCloseable lease;
+            try (loader) {
                 Thread.currentThread().setContextClassLoader(loader);
-                ((Callable<?>) loader.loadClass(Application.class.getName()).getConstructor().newInstance()).call();
+                Object application = loader.loadClass(Application.class.getName()).getConstructor().newInstance();
+                lease = (AutoCloseable) ((Callable<?>) application).call();
                 Thread.currentThread().setContextClassLoader(null);
-                return new WeakReference<>(loader);
             }
+            lease.close();
+            return new WeakReference<>(loader);
         }
     }
 
     @Test
-    void aClosedClientPinsNoClassLoader() throws Exception {
+    void aClosedClientPinsNoClassLoaderOnceItsLeasesAreReleased() throws Exception {
         run(Redeploys.class);
     }
 

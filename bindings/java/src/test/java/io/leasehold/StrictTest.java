@@ -1,5 +1,6 @@
 package io.leasehold;
 
+import static io.leasehold.support.Refusals.assertRefused;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -9,7 +10,6 @@ import io.leasehold.support.Warnings;
 import io.leasehold.support.WithClients;
 import java.util.List;
 import java.util.Map;
-import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -18,11 +18,12 @@ import org.junit.jupiter.api.Test;
 class StrictTest extends WithClients {
     private Leasehold strict;
 
-    /** Prints what a mistaken key does to a client that follows the environment, and to one that does not. */
+    /** Prints what a mistaken variable does to a client that follows the environment, and to one that does not. */
     public static void main(String[] args) throws Exception {
+        System.setProperty("LEASEHOLD_TIMEOUT", "5s");
         for (Leasehold.Builder builder : List.of(Leasehold.builder(), Leasehold.builder().strict(false))) {
             try (Leasehold own = builder.url("memory:").connect()) {
-                System.out.println(own.idempotent("pay:null").run(lease -> "paid"));
+                System.out.println(own.idempotent("pay:1").run(lease -> "paid"));
             } catch (ConfigException refusal) {
                 System.out.println("refused " + refusal.code());
             }
@@ -39,23 +40,11 @@ class StrictTest extends WithClients {
         strict.close();
     }
 
-    private static void assertRefused(String code, ThrowingCallable call) {
-        assertThatThrownBy(call)
-                .isInstanceOfSatisfying(ConfigException.class, error -> assertThat(error.code()).isEqualTo(code));
-    }
-
     @Test
     void theVariableAppliesUnlessTheBuilderDecides() throws Exception {
         List<String> command = Child.jvmCommand(List.of(), StrictTest.class);
         try (Child child = new Child(directory, Map.of("LEASEHOLD_STRICT", "1"), command)) {
-            assertThat(child.succeed()).containsSubsequence("refused LH0501", "paid");
-        }
-    }
-
-    @Test
-    void aMistakenKeyIsRefusedEveryTime() {
-        for (int call = 0; call < 2; call++) {
-            assertRefused("LH0501", () -> strict.idempotent("pay:null").run(lease -> "paid"));
+            assertThat(child.succeed()).containsSubsequence("refused LH0588", "paid");
         }
     }
 
@@ -88,29 +77,11 @@ class StrictTest extends WithClients {
     }
 
     @Test
-    void aLockThatEndsBeforeTheCommitRollsTheWorkBack() throws Exception {
-        try (Ledger ledger = new Ledger("sqlite")) {
-            DatabaseCall payment = strict.idempotent("pay:1").in(ledger.source());
-            assertRefused("LH0541", () -> payment.run((lease, connection) -> {
-                try (Lease account = strict.lock("account").acquire()) {
-                    return Ledger.book(connection) + account.name();
-                }
-            }));
-            assertRefused("LH0544", () -> payment.run((lease, connection) -> {
-                assertRefused("LH0544", () -> strict.lock("account").runAsync(Lease::name));
-                return Ledger.book(connection);
-            }));
-            assertThat(ledger.effects()).isZero();
-            assertThat(isFree("account")).isTrue();
-        }
-    }
-
-    @Test
-    void aMistakeInsideAJobWithoutDbOnlyWarns() throws Exception {
+    void aWarningInsideAJobWithoutDbStaysOne() throws Exception {
         Warnings warnings = new Warnings("strict-job");
         JobResult<String> result = strict.job("strict-job").run(run -> {
             run.lease().release();
-            return strict.idempotent("mail:null").run(lease -> "sent");
+            return "sent";
         });
         assertThat(result).isEqualTo(new JobResult.Ran<>("sent"));
         assertThat(warnings.contain("LH0582")).isTrue();

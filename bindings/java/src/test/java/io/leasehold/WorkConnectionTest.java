@@ -1,5 +1,6 @@
 package io.leasehold;
 
+import static io.leasehold.support.Refusals.assertRefused;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -17,6 +18,7 @@ import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
@@ -46,6 +48,60 @@ class WorkConnectionTest extends WithClients {
 
     @ParameterizedTest
     @MethodSource("io.leasehold.support.Ledger#kinds")
+    void aStatementCannotEndTheTransaction(String kind) throws Exception {
+        try (Ledger ledger = new Ledger(kind)) {
+            DatabaseCall call = client.idempotent("a").in(ledger.source());
+            assertRefused("LH0062", () -> call.run((lease, connection) -> {
+                try (Statement statement = connection.createStatement()) {
+                    statement.executeUpdate(INSERT);
+                    assertRefused("LH0062", () -> statement.execute("COMMIT"));
+                    assertRefused("LH0062", () -> statement.addBatch("BEGIN"));
+                    assertRefused("LH0062", () -> connection.prepareStatement("commit"));
+                    assertRefused("LH0062", statement.getConnection()::commit);
+                    assertRefused("LH0062", () -> statement.execute("ROLLBACK"));
+                }
+                return "paid";
+            }));
+            assertThat(ledger.effects()).isZero();
+        }
+    }
+
+    @Test
+    void aCommitAfterTheBodyOfAFunctionIsRefused() throws Exception {
+        String function = "CREATE FUNCTION one() RETURNS int AS $$ BEGIN RETURN 1; END $$ LANGUAGE plpgsql";
+        try (Ledger ledger = new Ledger("postgres")) {
+            DatabaseCall call = client.idempotent("a").in(ledger.source());
+            assertRefused("LH0062", () -> call.run((lease, connection) -> {
+                Ledger.book(connection);
+                Connections.execute(connection, function + "; COMMIT");
+                return "paid";
+            }));
+            call.run((lease, connection) -> {
+                Connections.execute(connection, function);
+                return Ledger.book(connection);
+            });
+            assertThat(ledger.effects()).isEqualTo(1);
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"mysql", "mariadb"})
+    void aStatementAtWhichMysqlCommitsIsRefused(String kind) throws Exception {
+        try (Ledger ledger = new Ledger(kind)) {
+            DatabaseCall call = client.idempotent("a").in(ledger.source());
+            for (String sql : List.of("TRUNCATE leasehold_fence", "DROP TABLE effects", "LOCK TABLES effects WRITE")) {
+                assertRefused("LH0568", () -> call.run((lease, connection) -> {
+                    Ledger.book(connection);
+                    new JdbcTemplate(ledger.source()).execute(sql);
+                    return "paid";
+                }));
+            }
+            assertThat(ledger.effects()).isZero();
+        }
+    }
+
+    @ParameterizedTest
+    @MethodSource("io.leasehold.support.Ledger#kinds")
     void anEndOfTheTransactionThatCannotBeRefusedIsReported(String kind) throws Exception {
         Warnings warnings = new Warnings("split-" + kind);
         try (Ledger ledger = new Ledger(kind)) {
@@ -53,14 +109,14 @@ class WorkConnectionTest extends WithClients {
             assertThatThrownBy(() -> call.run((lease, connection) -> {
                 try (Statement statement = connection.createStatement()) {
                     statement.executeUpdate(INSERT);
-                    statement.getConnection().rollback();
+                    connection.getMetaData().getConnection().rollback();
                 }
                 return "paid";
             })).hasMessageContaining("ended in the middle");
             assertThatThrownBy(() -> call.run((lease, connection) -> {
                 try (Statement statement = connection.createStatement()) {
                     statement.executeUpdate(INSERT);
-                    statement.getConnection().commit();
+                    connection.getMetaData().getConnection().commit();
                 }
                 throw new IOException("declined");
             })).isInstanceOf(IOException.class);
@@ -128,23 +184,15 @@ class WorkConnectionTest extends WithClients {
     }
 
     @Test
-    void aJdbcTemplateThatCannotBeCoveredIsReported() throws Exception {
-        Warnings warnings = new Warnings("uncovered");
-        try (Ledger ledger = new Ledger("postgres"); Ledger elsewhere = new Ledger("sqlite")) {
+    void aTransactionOfSpringWithoutSynchronizationIsRefused() throws Exception {
+        try (Ledger ledger = new Ledger("postgres")) {
             DataSource pool = ledger.source();
-            client.idempotent("uncovered:1").in(pool)
-                    .run((lease, connection) -> "rows: " + new JdbcTemplate(elsewhere.source()).update(INSERT));
-            assertThat(warnings.all()).singleElement().asString().contains("another DataSource", "WorkConnectionTest");
-
             JdbcTransactionManager manager = new JdbcTransactionManager(pool);
-            var callers = manager.getTransaction(null);
-            try {
-                client.idempotent("uncovered:2").in(pool)
-                        .run((lease, connection) -> "rows: " + new JdbcTemplate(pool).update(INSERT));
-            } finally {
-                manager.rollback(callers);
-            }
-            assertThat(warnings.contain("does not join the transaction of Spring")).isTrue();
+            manager.setTransactionSynchronization(JdbcTransactionManager.SYNCHRONIZATION_NEVER);
+            DatabaseCall call = client.idempotent("a").in(pool);
+            new TransactionTemplate(manager).executeWithoutResult(status ->
+                    assertRefused("LH0564", () -> call.run((lease, connection) -> Ledger.book(connection))));
+            assertThat(ledger.effects()).isZero();
         }
     }
 }

@@ -17,7 +17,8 @@ import net.javacrumbs.shedlock.support.LockException;
  * Keeps ShedLock's locks in a Leasehold store.
  *
  * <pre>{@code
- * LockProvider provider = new LeaseholdLockProvider(Leasehold.connect("redis://redis-1:6379"));
+ * Leasehold client = Leasehold.connect("redis://redis-1:6379?prefix=job-lock:default:");
+ * LockProvider provider = new LeaseholdLockProvider(client);
  * }</pre>
  *
  * <p>A lock is a lease that is renewed until {@code unlock} or {@code lockAtMostFor}. After a crash it is free once its
@@ -59,6 +60,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
      *
      * @param client the store's client
      * @throws IllegalStateException as {@link Builder#build()} does
+     * @throws io.leasehold.ConfigException likewise
      */
     public LeaseholdLockProvider(Leasehold client) {
         this(builder(client));
@@ -204,7 +206,7 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
         }
 
         /**
-         * Confirms that no node has one of ShedLock's own providers. This ends the warning about the keys of ShedLock's
+         * Confirms that no node has one of ShedLock's own providers. This allows other keys than those of ShedLock's
          * Redis provider, and includes {@link #jdbcNodesUseDbTime()}. It changes no key.
          *
          * @return this builder
@@ -220,6 +222,8 @@ public final class LeaseholdLockProvider implements ExtensibleLockProvider {
          * @return the provider
          * @throws IllegalStateException if the client has {@code layout=shedlock}, and either has a namespace or lacks
          *     a needed {@link #jdbcNodesUseDbTime()}
+         * @throws io.leasehold.ConfigException if the store is Redis, its URL has no prefix or one that is a wrong form
+         *     of ShedLock's, and {@link #noOldProvider()} is not set
          */
         public LeaseholdLockProvider build() {
             return new LeaseholdLockProvider(this);

@@ -3,11 +3,10 @@ package io.leasehold.shedlock;
 import io.leasehold.Leasehold;
 import io.leasehold.Mistakes;
 import io.leasehold.ShedLockRun;
-import java.lang.System.Logger.Level;
 import java.util.Map;
 import java.util.Optional;
 
-/** Warns of the URLs with which this provider would not exclude nodes that have ShedLock's Redis provider. */
+/** Refuses the URLs with which this provider would not exclude nodes that have ShedLock's Redis provider. */
 final class RedisKeys {
     private RedisKeys() {
     }
@@ -19,9 +18,7 @@ final class RedisKeys {
         Optional<String> prefix = ShedLockRun.keyPrefix(client);
         String start = prefix.orElse("lock:") + (client.namespace().isEmpty() ? "" : client.namespace() + ":");
         if (prefix.isEmpty() || start.startsWith("job-lock") && !start.matches("job-lock:[^:]+:")) {
-            boolean isStrict = Mistakes.isStrict(client);
-            Mistakes.report("shedlock-keys", Mistakes.Moment.BEFORE, isStrict, null, Map.of("prefix", start))
-                    .ifPresent(warning -> ShedLockRun.logger().log(Level.WARNING, warning));
+            Mistakes.report("shedlock-keys", Mistakes.Moment.BEFORE, false, null, Map.of("prefix", start));
         }
     }
 }

@@ -22,8 +22,8 @@ final class Run {
     private volatile boolean finished;
     /** The reason that the job itself gave for a failure, or {@code null}. */
     private volatile String reason;
-    /** The class of the task's exception, or {@code null}. */
-    private volatile String thrown;
+    /** The task's exception, or {@code null}. */
+    private volatile Throwable thrown;
 
     private Run(ShedLockRun job, Limits limits) {
         this.job = job;
@@ -64,7 +64,7 @@ final class Run {
 
     /** Notes what a task threw, or {@code null}. If tasks are nested in one run, the outermost ends last and counts. */
     void taskEnded(Throwable failure) {
-        thrown = failure == null ? null : failure.getClass().getName();
+        thrown = failure;
     }
 
     /** Replaces both limits, and returns whether the lease was still held. */
@@ -105,7 +105,11 @@ final class Run {
         finished = true;
         try {
             lease.waiveAtLeast();
-            job.end(reason == null ? thrown : reason, limits.atLeastLeft());
+            if (thrown == null) {
+                job.end(reason, limits.atLeastLeft());
+            } else {
+                job.fail(thrown, reason, limits.atLeastLeft());
+            }
         } catch (LeaseLostException lost) {
             if (lost.reason() != LeaseLostException.Reason.RELEASED) {
                 logLoss(lost);

@@ -21,7 +21,7 @@ abstract class ProviderSuite extends AbstractExtensibleLockProviderIntegrationTe
         Leasehold.Builder builder = Leasehold.builder().url(Environment.url(scheme)).namespace(Environment.newName());
         client = builder.connect();
         other = builder.connect();
-        provider = new LeaseholdLockProvider(client);
+        provider = LeaseholdLockProvider.builder(client).noOldProvider().build();
     }
 
     @AfterEach

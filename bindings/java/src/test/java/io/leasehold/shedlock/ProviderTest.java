@@ -5,6 +5,7 @@ import static io.leasehold.shedlock.Configurations.forAnHour;
 import static io.leasehold.shedlock.LeaseholdLockProvider.currentLease;
 import static io.leasehold.support.Await.PAST_SHORT;
 import static io.leasehold.support.Await.SHORT;
+import static io.leasehold.support.Refusals.assertRefused;
 import static java.time.Duration.ZERO;
 import static java.time.Duration.ofMillis;
 import static java.time.Duration.ofMinutes;
@@ -77,7 +78,26 @@ class ProviderTest extends WithClients {
                 waiter.process().destroyForcibly().waitFor();
             }
             held.release();
-            assertThat(new LeaseholdLockProvider(node).lock(forAnHour(name))).hasValueSatisfying(SimpleLock::unlock);
+            assertThat(alone(node).build().lock(forAnHour(name))).hasValueSatisfying(SimpleLock::unlock);
+        }
+    }
+
+    private static LeaseholdLockProvider.Builder alone(Leasehold node) {
+        return LeaseholdLockProvider.builder(node).noOldProvider();
+    }
+
+    @Test
+    void redisKeysThatAnOldProviderWouldNotShareAreRefused() throws Exception {
+        try (RedisServer redis = new RedisServer(directory)) {
+            for (String options : List.of("", "?prefix=job-lock:default")) {
+                try (Leasehold node = Leasehold.connect(redis.url() + options)) {
+                    assertRefused("LH0534", () -> new LeaseholdLockProvider(node));
+                }
+            }
+            try (Leasehold node = Leasehold.connect(redis.url() + "?prefix=job-lock:default:")) {
+                assertThat(new LeaseholdLockProvider(node).lock(forAnHour(name)))
+                        .hasValueSatisfying(SimpleLock::unlock);
+            }
         }
     }
 
@@ -85,7 +105,7 @@ class ProviderTest extends WithClients {
     @MethodSource("io.leasehold.support.Environment#urls")
     void lockAtLeastForIsKeptAndCanBeLoweredOnEveryStore(String store) {
         try (Leasehold node = Leasehold.connect(store)) {
-            provider = new LeaseholdLockProvider(node);
+            provider = alone(node).build();
             lock(HOUR, HOUR).extend(HOUR, ZERO).orElseThrow().unlock();
             lock(HOUR, ofMinutes(10)).unlock();
             assertThat(provider.lock(forAnHour(name))).isEmpty();
@@ -242,7 +262,7 @@ class ProviderTest extends WithClients {
     void anOutageFailsLockAndIsLoggedByUnlock() throws Exception {
         try (RedisServer redis = new RedisServer(directory);
                 Leasehold node = Leasehold.builder().url(redis.url()).timeout(SHORT).connect()) {
-            provider = new LeaseholdLockProvider(node);
+            provider = alone(node).build();
             SimpleLock lock = lock(HOUR, ZERO);
             redis.kill();
             assertThatThrownBy(() -> provider.lock(forAnHour("other")))

@@ -6,6 +6,8 @@ import static java.time.Duration.ofMillis;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import io.leasehold.Lease;
+import io.leasehold.LeaseLostException;
 import io.leasehold.support.Await;
 import io.leasehold.support.WithClients;
 import java.io.IOException;
@@ -53,6 +55,21 @@ class RecordingTest extends WithClients {
         executor.executeWithLock(outer, forAnHour("outer"));
         assertThat(history("inner")).containsExactly("failed java.io.IOException");
         assertThat(history("outer")).containsExactly("ok");
+    }
+
+    @Test
+    void aWrappedLossIsNotRecordedAsTheTasksOwnFailure() throws Exception {
+        LockingTaskExecutor executor = new FailureRecordingExecutor(
+                new DefaultLockingTaskExecutor(LeaseholdLockProvider.builder(client).ttl(Await.SHORT).build()));
+        Task task = () -> {
+            Lease lease = LeaseholdLockProvider.currentLease("x");
+            CompletableFuture<LeaseLostException> loss = new CompletableFuture<>();
+            lease.onLost(loss::complete);
+            other.breakLease("x", lease.token());
+            throw new IllegalStateException(Await.result(loss));
+        };
+        assertThrows(IllegalStateException.class, () -> executor.executeWithLock(task, forAnHour("x")));
+        assertThat(history("x")).containsExactly("broken");
     }
 
     @Test
