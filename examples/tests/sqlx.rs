@@ -234,14 +234,27 @@ async fn row_lock_loses_no_debit(url: &str) {
 
 /// Calls with different keys debit one account, each under a lock inside its work. There are more than connections.
 async fn inner_locks_lose_no_debit(url: &str) {
+    let read_committed = MySqlPoolOptions::new().max_connections(4).after_connect(|connection, _| {
+        let level = sqlx::raw_sql("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED");
+        Box::pin(async move { sqlx::Executor::execute(connection, level).await.map(drop) })
+    });
+    let read_committed = read_committed.connect(url).await.unwrap();
     let pool = MySqlPoolOptions::new().max_connections(4).connect(url).await.unwrap();
     sqlx::raw_sql("CREATE TABLE account AS SELECT CAST(100 AS SIGNED) AS balance")
         .execute(&pool)
         .await
         .unwrap();
-    for (has_db, balance) in [(false, 91), (true, 82)] {
-        // A lock without `db` is a mistake, but must work without `strict`.
-        let client = Leasehold::builder().strict(has_db).memory();
+    let client = Leasehold::builder().strict(false).memory();
+    let plain = async |_: &Lease, _: &mut SqlxDatabase| {
+        let refused = client.lock("account").run(async |_| ()).await;
+        assert_eq!(refused.unwrap_err().code().to_string(), "LH0543");
+        client.lock("gateway").without_db().run(async |_| Ok::<_, sqlx::Error>(())).await.unwrap()
+    };
+    let database = &mut SqlxDatabase::new(pool.clone());
+    client.idempotent("snapshot").run_in(database, plain).await.unwrap().unwrap();
+    client.lock("outer").run_in(Duration::from_secs(60), database, plain).await.unwrap().unwrap();
+
+    for (has_db, pool, balance) in [(false, read_committed, 91), (true, pool, 82)] {
         let mut calls = tokio::task::JoinSet::new();
         for order in 0..9 {
             let call = client.idempotent(format!("debit:{has_db}:{order}"));

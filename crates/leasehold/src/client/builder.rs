@@ -118,9 +118,10 @@ impl Builder {
     /// ```
     /// # leasehold::doc_test(async {
     /// let client = leasehold::Leasehold::builder().strict(true).memory();
-    /// let report = client.job("report").key("{date}");
-    /// let refused = report.run(async |_| Ok::<_, ()>(())).await.unwrap_err();
-    /// assert_eq!(refused.code().to_string(), "LH0594");
+    /// let lock = client.scope("me").lock("report");
+    /// let _first = lock.acquire().await?;
+    /// let refused = lock.ttl(std::time::Duration::from_secs(600)).acquire().await.unwrap_err();
+    /// assert_eq!(refused.code().to_string(), "LH0536");
     /// # Ok(()) });
     /// ```
     pub fn strict(mut self, strict: bool) -> Self {

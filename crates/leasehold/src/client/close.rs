@@ -21,13 +21,11 @@ impl Leasehold {
     /// Closes the store and stops the background thread.
     ///
     /// Waits first for pending releases, and for the records of runs that have ended, for up to the client's timeout (at
-    /// least 1 s). Leases that are still held are no longer renewed: they become endangered immediately and are lost
-    /// when they expire. Every later request fails. To let running work finish, drop the client instead: each
-    /// lease and job keeps it open.
+    /// least 1 s). Every wait and every later acquire fails, and leaders and [schedules](crate::Job::schedule) are told to
+    /// stop.
     ///
-    /// A run of a [schedule](crate::Job::schedule) is the exception. It keeps its lease until it has ended and its marker is
-    /// written, or until its [grace](crate::Job::stop_grace) is over. The store is then closed in the background, so await
-    /// the schedule before the program exits.
+    /// A lease that is still held is renewed until it is released or dropped, or until the program exits. The store is then
+    /// closed in the background, so await a schedule before the program exits.
     ///
     /// # Errors
     ///
@@ -38,6 +36,16 @@ impl Leasehold {
     ///
     /// Closing continues in the background.
     pub async fn close(self) -> Result<()> {
+        if self.client.handle.get().is_some() {
+            let client = self.clone();
+            if self.client.on_engine(|engine| wait_for_leases(engine, client).boxed_local()).await? {
+                return Ok(());
+            }
+        }
+        self.close_now().await
+    }
+
+    async fn close_now(self) -> Result<()> {
         let timeout = self.client.shared.timeout;
         match self.close_within(timeout).await {
             Err(Error::Store(error))
@@ -50,8 +58,11 @@ impl Leasehold {
         }
     }
 
-    /// Like [`close`](Self::close), but waits up to `within` for pending releases. The wait is at least 1 s,
-    /// so that a slow server still receives them.
+    /// Like [`close`](Self::close), for a program that is about to exit. It waits up to `within` for pending releases, and
+    /// at least 1 s, so that a slow server still receives them.
+    ///
+    /// Leases that are still held are not renewed any more: they become endangered at once, and are lost when they expire.
+    /// Only a scheduled run keeps its lease, until it has ended or its [grace](crate::Job::stop_grace) is over.
     ///
     /// # Errors
     ///
@@ -76,6 +87,18 @@ impl Leasehold {
         self.client.send(Command::Close { within, reply })?;
         response.await.map_err(|_| errors::client_closed())?
     }
+}
+
+/// Leaves the close to the background if a lease is held, and returns whether one is.
+async fn wait_for_leases(engine: Rc<Engine>, client: Leasehold) -> bool {
+    engine.empty_inbox();
+    if !engine.watchdog.unfinished().iter().any(|lease| lease.is_received()) {
+        return false;
+    }
+    shutdown::stop_acquiring(&engine).await;
+    engine.spawn(close_later(engine.clone(), client));
+    shutdown::flush(&engine).await;
+    true
 }
 
 /// Leaves the close to the background if a scheduled run has a lease, and returns whether one has.
@@ -104,7 +127,7 @@ pub(crate) async fn close_later(engine: Rc<Engine>, client: Leasehold) {
             last_held = clock.now();
         } else if !has_runs(&client) || clock.now().since(last_held) >= MAX_RECORD_WAIT {
             // No caller is left to hear of a failure, and each failed release has been logged.
-            drop(client.close().await);
+            drop(client.close_now().await);
             return;
         }
     }

@@ -196,3 +196,22 @@ fn strict_lets_work_without_db_finish() {
     let situation = Situation { is_in_plain_work: true, ..Situation::before_work(true) };
     assert!(Mistake::IgnoredOption.report(situation, None, &[]).unwrap().is_some());
 }
+
+#[test]
+fn the_reference_lists_every_warning_with_its_reason() {
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/strict.md");
+    let page = std::fs::read_to_string(page).unwrap();
+    let rows = page.lines().filter(|line| line.starts_with("| LH05"));
+    let cells = rows.map(|row| row.split('|').map(str::trim).collect::<Vec<_>>());
+    let listed: Vec<_> = cells.map(|cells| (cells[1].to_owned(), cells[3])).collect();
+    let warnings = Mistake::ALL.iter().filter_map(|mistake| {
+        let reason = match mistake.outcome() {
+            Outcome::Refusal => return None,
+            Outcome::Harmless => "harmless",
+            Outcome::TooLate => "too late",
+            Outcome::Guess => "guess",
+        };
+        Some((mistake.code().to_string(), reason))
+    });
+    assert_eq!(listed, Vec::from_iter(warnings));
+}

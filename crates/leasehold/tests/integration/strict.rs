@@ -35,16 +35,18 @@ async fn invalid_variable_is_an_error_unless_the_setting_is_given() {
 }
 
 #[test]
-fn key_that_looks_like_a_template_is_refused_before_the_work() {
-    for (strict, expected) in [(true, Some(Mistake::MisreadPeriod.code())), (false, None)] {
-        let client = blocking::Leasehold::builder().strict(strict).memory();
+fn key_that_looks_like_a_template_is_refused_unless_it_is_verbatim() {
+    for (is_verbatim, expected) in [(false, Some(Mistake::MisreadPeriod.code())), (true, None)] {
+        let client = blocking::Leasehold::builder().strict(false).memory();
+        let job = client.job("report").key("{date}");
+        let job = if is_verbatim { job.verbatim() } else { job };
         let mut has_run = false;
-        let outcome = client.job("report").key("{date}").run(|_| {
+        let outcome = job.run(|_| {
             has_run = true;
             Ok::<_, ()>(())
         });
         assert_eq!(outcome.err().map(|error| error.code()), expected);
-        assert_eq!(has_run, !strict);
+        assert_eq!(has_run, is_verbatim);
         let harmless = client.job("backup").period("daily").run(|_| Ok::<_, ()>(()));
         assert!(matches!(harmless, Ok(JobOutcome::Ran(Ok(())))));
     }

@@ -260,11 +260,24 @@ async fn closed_client_rejects_acquires() {
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
-async fn close_endangers_held_leases() {
+async fn lease_is_renewed_after_close_until_its_release() {
+    let client = paused::builder().memory();
+    let lease = client.lock("x").acquire().await.unwrap();
+    client.clone().close().await.unwrap();
+    tokio::time::sleep(DEFAULT_TTL * 3).await;
+    assert_eq!(lease.state(), LeaseState::Held);
+    assert!(client.lock("y").acquire().await.is_err());
+    lease.release().await.unwrap();
+    tokio::time::sleep(secs(1)).await;
+    assert!(client.inspect("x").await.is_err(), "the store is closed after the last release");
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn close_before_the_exit_endangers_held_leases() {
     let client = paused::builder().memory();
     let lease = client.lock("x").ttl(DEFAULT_TTL * 5).acquire().await.unwrap();
     let other = client.lock("y").acquire().await.unwrap();
-    client.close().await.unwrap();
+    client.close_within(secs(5)).await.unwrap();
     paused::settle().await;
     assert_eq!(
         lease.state(),

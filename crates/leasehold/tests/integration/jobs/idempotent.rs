@@ -125,14 +125,16 @@ async fn a_key_that_is_marked_as_done_without_a_result_stays_done() {
 }
 
 #[tokio::test]
-async fn the_first_caller_gets_what_a_replay_gets() {
+async fn only_the_first_caller_gets_a_field_that_its_type_does_not_store() {
     #[derive(Serialize, Deserialize)]
     struct Receipt {
         #[serde(skip)]
         card: String,
     }
-    let receipt = call(&Leasehold::memory().idempotent("a"), Receipt { card: "4242".to_owned() }).await;
-    assert_eq!(receipt.unwrap().card, "");
+    let charge = Leasehold::memory().idempotent("a");
+    for expected in ["4242", ""] {
+        assert_eq!(call(&charge, Receipt { card: "4242".to_owned() }).await.unwrap().card, expected);
+    }
 }
 
 #[tokio::test]
@@ -239,7 +241,10 @@ async fn first_caller_keeps_a_value_that_its_json_would_change() {
     }
     let client = Leasehold::memory();
     assert_eq!(call(&client.idempotent("a"), Receipt { total: 5 }).await.unwrap(), Receipt { total: 5 });
-    assert_eq!(call(&client.idempotent("a"), Receipt { total: 6 }).await.unwrap(), Receipt { total: 0 });
+    assert_eq!(
+        call(&client.idempotent("a"), Receipt { total: 6 }).await.unwrap_err().code(),
+        Code::NO_RESULT
+    );
 
     let rate = 0.011_899_999_999_999_999_f64;
     for value in [rate, 1.0] {

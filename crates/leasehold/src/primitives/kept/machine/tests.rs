@@ -108,22 +108,23 @@ fn a_second_block_gets_the_answer_of_its_row() {
         ("a set with it", first(), Left, plain(SECOND, &["b", "a", "b"]), acquire(&["b"], TWO_TTLS, true)),
         ("another lock after it", first(), Left, other_name(), acquire(&["b"], TWO_TTLS, true)),
         ("another lock inside it", first(), Inside, other_name(), acquire(&["b"], TWO_TTLS, true)),
-        ("another lock before its grant", first(), Asking, other_name(), acquire(&["b"], None, true)),
-        ("a joined lock", first(), Asking, waiting(Wait::Joined, other_name()), acquire(&["b"], TWO_TTLS, true)),
+        ("another lock before its grant", first(), Asking, other_name(), acquire(&["b"], TWO_TTLS, true)),
+        ("outside any transaction", first(), Left, inside(&[], other_name()), acquire(&["b"], None, true)),
+        ("a joined lock", first(), Asking, waiting(Wait::Joined, inside(&[], other_name())), acquire(&["b"], TWO_TTLS, true)),
         ("a wait of its own", first(), Left, waiting(Wait::Within(TTL), other_name()), acquire(&["b"], Some(TTL), true)),
         ("a semaphore", first(), Left, reader(plain(SECOND, &[])), acquire(&[], TWO_TTLS, true)),
-        ("a lock after a reader", reader(first()), Left, second(), acquire(&["a"], None, true)),
-        ("inside the lock that began the transaction", beginner(), Inside, other_name(), acquire(&["b"], None, true)),
+        ("a lock after a reader", reader(first()), Left, second(), acquire(&["a"], TWO_TTLS, true)),
+        ("inside the lock that began the transaction", beginner(), Inside, other_name(), acquire(&["b"], TWO_TTLS, true)),
         ("after the lock that began it", beginner(), Left, other_name(), acquire(&["b"], TWO_TTLS, true)),
         ("its own caller", first(), Inside, second(), acquire(&["a"], TWO_TTLS, true)),
         ("another caller", first(), Inside, other_caller(), TakeTurns(TWO_TTLS)),
-        ("another caller before its grant", first(), Asking, other_caller(), TakeTurns(None)),
+        ("another caller before its grant", first(), Asking, other_caller(), TakeTurns(TWO_TTLS)),
         ("another caller's try", first(), Inside, waiting(zero, other_caller()), acquire(&["a"], Some(Duration::ZERO), false)),
         ("unknown callers", Request { caller: None, ..first() }, Inside, Request { caller: None, ..second() }, TakeTurns(TWO_TTLS)),
         ("its own scope", scoped(first()), Inside, scoped(other_caller()), Borrow),
         ("its own connection", with_db(1, first()), Inside, with_db(1, second()), Borrow),
         ("an inner transaction", first(), Left, inside(&[OUTER, INNER], second()), Borrow),
-        ("a transaction beside it", first(), Left, inside(&[INNER], other_caller()), TakeTurns(None)),
+        ("a transaction beside it", first(), Left, inside(&[INNER], other_caller()), TakeTurns(TWO_TTLS)),
         ("another connection of its caller", with_db(1, first()), Left, with_db(2, second()), Refuse),
         ("that after its child task", with_db(1, first()), Left, with_db(2, Request { own: vec![OUTER], ..other_caller() }), Refuse),
         ("that in a scope", with_db(1, scoped(first())), Inside, with_db(2, scoped(second())), acquire(&["a"], TWO_TTLS, true)),
@@ -181,7 +182,7 @@ fn a_lease_that_the_program_has_released_is_not_lent() {
     let mut kept = after(&plain(FIRST, &["a"]), Stage::Inside);
     kept.forget(FIRST);
     assert_eq!(kept.leave(FIRST), [FIRST]);
-    assert_eq!(kept.enter(&plain(SECOND, &["a"]), Duration::ZERO), acquire(&["a"], None, true));
+    assert_eq!(kept.enter(&plain(SECOND, &["a"]), Duration::ZERO), acquire(&["a"], TWO_TTLS, true));
 }
 
 /// A store and the blocks of a random program, with its own account of what each lease is needed for.

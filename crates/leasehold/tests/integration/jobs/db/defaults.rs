@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::bindings::mistakes::Mistake;
-use leasehold::{Code, Error, Lease, Leasehold};
+use leasehold::{Code, Error, JobOutcome, Lease, Leasehold};
 use serde::{Deserialize, Serialize};
 
 use super::super::DAY;
@@ -42,7 +42,7 @@ async fn key_with_an_absent_part_is_refused_unless_it_is_verbatim() {
         let job = client.job("bill").key(key);
         let refused = job.run(async |_| Ok::<_, ()>(())).await;
         assert_eq!(refused.unwrap_err().code(), Mistake::AbsentKeyPart.code());
-        job.verbatim().run(async |_| Ok::<_, ()>(())).await.unwrap();
+        assert!(matches!(job.verbatim().run(async |_| Ok::<_, ()>(())).await, Ok(JobOutcome::Ran(Ok(())))));
     }
 }
 
@@ -59,7 +59,7 @@ async fn call_or_job_without_db_is_refused_inside_work_unless_it_is_unrelated() 
         let job = client.job("mail").key("june");
         let refused = job.run(async |_| shop.book()).await;
         assert_eq!(refused.unwrap_err().code(), Mistake::DoneBeforeCommit.code());
-        job.without_db().run(async |_| Ok::<_, ()>(())).await.unwrap();
+        assert!(matches!(job.without_db().run(async |_| Ok::<_, ()>(())).await, Ok(JobOutcome::Ran(Ok(())))));
         shop.book()
     };
     Box::pin(client.idempotent("charge:1").run_in(&mut shop, work)).await.unwrap().unwrap();

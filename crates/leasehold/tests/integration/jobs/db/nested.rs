@@ -34,7 +34,7 @@ async fn in_call<T>(
 }
 
 #[tokio::test]
-async fn plain_lock_lasts_until_the_transaction_ends_and_warns_once() {
+async fn plain_lock_lasts_until_the_transaction_ends() {
     let world = World::new();
     let client = &world.client;
     let warnings = Warnings::collect();
@@ -54,8 +54,7 @@ async fn plain_lock_lasts_until_the_transaction_ends_and_warns_once() {
         }
     }
     assert_eq!(shop.payments(), 1);
-    let logged = warnings.take();
-    assert!(matches!(&logged[..], [line] if line.contains("give the lock the same db")), "{logged:?}");
+    assert_eq!(warnings.take(), [""; 0]);
 }
 
 #[tokio::test]
@@ -76,31 +75,19 @@ async fn lock_of_a_job_or_a_lock_with_db_is_kept_too() {
 }
 
 #[tokio::test]
-async fn handles_semaphores_and_shared_locks_are_not_kept() {
+async fn semaphores_and_shared_locks_are_not_kept() {
     let world = World::new();
     let client = &world.client;
     let warnings = Warnings::collect();
     let work = async |_: &mut Shop| {
-        client.lock("a").acquire().await.unwrap().release().await.unwrap();
         client.semaphore("b", 2).run(async |_| ()).await.unwrap();
         client.rwlock("c").read().run(async |_| ()).await.unwrap();
-        for name in ["a", "b", "c"] {
+        for name in ["b", "c"] {
             assert!(is_free(client, name).await, "{name}");
         }
     };
     in_call(client, &mut Shop::new(), true, work).await.unwrap();
     assert_eq!(warnings.take(), [""; 0]);
-}
-
-#[tokio::test]
-async fn lock_that_cannot_be_kept_warns() {
-    let world = World::new();
-    let client = &world.client;
-    let warnings = Warnings::collect();
-    let work = async |_: &mut Shop| client.lock("a").fail_open().run(async |_| ()).await.unwrap();
-    in_call(client, &mut Shop::new(), true, work).await.unwrap();
-    let logged = warnings.take();
-    assert!(matches!(&logged[..], [line] if line.contains("take it outside the work")), "{logged:?}");
 }
 
 #[tokio::test]
