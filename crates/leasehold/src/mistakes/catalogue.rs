@@ -125,7 +125,7 @@ catalogue! {
     /// A scheduled method has a lock where it needs a job.
     ScheduledLock = 533, "scheduled-lock", Refusal,
         "{function} is @Scheduled, so every node runs it in turn. To run it on one node, replace @Locked with \
-         @LockedJob(\"name\")";
+         @LockedJob(\"name\")[; {advice}]";
     /// Jobs that have moved from ShedLock lock other keys than its provider.
     ShedLockKeys = 534, "shedlock-keys", Refusal,
         "jobs lock the Redis key {prefix}NAME, and ShedLock's Redis provider locks job-lock:default:NAME. While any node \

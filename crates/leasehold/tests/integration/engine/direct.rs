@@ -115,11 +115,11 @@ fn a_busy_lock_is_reported_by_the_engine() {
 }
 
 #[test]
-fn closing_endangers_a_direct_lease_and_refuses_new_ones() {
+fn closing_keeps_a_direct_lease_and_refuses_new_ones() {
     let (store, client) = client();
     let lease = client.lock("x").acquire().unwrap();
     client.clone().close().unwrap();
-    wait_until("the lease is endangered", || lease.state() == LeaseState::Endangered);
+    assert_eq!(lease.state(), LeaseState::Held);
     client.lock("y").acquire().unwrap_err();
     assert_eq!(store.take_methods(), ["direct claim"]);
 }

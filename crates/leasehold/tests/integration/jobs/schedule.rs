@@ -276,7 +276,7 @@ async fn a_close_leaves_a_scheduled_run_its_lease_until_it_is_marked() {
     let client = fleet.sim.host("a");
     let other = client.lock("other").acquire().await.unwrap();
     let work = async |run: &JobRun| {
-        client.clone().close().await.unwrap();
+        client.clone().close_within(MINUTE).await.unwrap();
         assert!(client.lock("later").acquire().await.is_err());
         fleet.sim.sleep(5 * MINUTE).await;
         assert!(other.check().is_err());
