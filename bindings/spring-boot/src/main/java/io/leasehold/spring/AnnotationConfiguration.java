@@ -79,8 +79,8 @@ final class AnnotationConfiguration {
 
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-    static LockedValidator leaseholdLockedValidator(ConfigurableListableBeanFactory beans, Environment environment) {
-        return new LockedValidator(beans, environment);
+    static LockedValidator leaseholdLockedValidator(ConfigurableListableBeanFactory beans) {
+        return new LockedValidator(beans);
     }
 
     @Bean
@@ -93,7 +93,12 @@ final class AnnotationConfiguration {
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     @ConditionalOnClass(name = {LoadedObjects.JPA_HOLDER, LoadedObjects.HIBERNATE_SESSION})
     static SmartInitializingSingleton leaseholdWholeCollections(ListableBeanFactory beans) {
-        return () -> WholeCollections.watch(beans);
+        return () -> {
+            if (beans.getBean(LockedAdvisor.class).hasDatabaseUse()
+                    || beans.getBean(JobAdvisor.class).hasDatabaseUse()) {
+                WholeCollections.watchAll(beans);
+            }
+        };
     }
 
     /** The declared type needs no spring-tx, which the application may not have. */

@@ -23,7 +23,6 @@ final class BegunTransactions {
         private final DefaultTransactionStatus status;
         private final ConnectionHolder holder;
         private boolean isEnding;
-        private boolean isSafeToRepeat;
 
         private Begun(DefaultTransactionStatus status, ConnectionHolder holder) {
             this.status = status;
@@ -36,10 +35,6 @@ final class BegunTransactions {
 
         boolean isEnding() {
             return isEnding;
-        }
-
-        boolean isSafeToRepeat() {
-            return isSafeToRepeat;
         }
 
         @Override
@@ -87,14 +82,6 @@ final class BegunTransactions {
     /** Returns {@code null} if the transaction has no JDBC connection. */
     static Begun of(DefaultTransactionStatus status) {
         return all().stream().filter(begun -> begun.status == status).findFirst().orElse(null);
-    }
-
-    /** Notes that a transaction only reads, or has a call or a job that keeps its own record. */
-    static void noteSafeToRepeat(ConnectionHolder holder) {
-        Begun begun = of(holder);
-        if (begun != null) {
-            begun.isSafeToRepeat = true;
-        }
     }
 
     private static List<Begun> all() {

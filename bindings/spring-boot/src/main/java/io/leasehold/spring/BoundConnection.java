@@ -4,10 +4,7 @@ import io.leasehold.ConfigException;
 import io.leasehold.SpringWork;
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.util.Map;
 import java.util.Optional;
-import java.util.Set;
-import java.util.stream.Collectors;
 import javax.sql.DataSource;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
@@ -62,28 +59,6 @@ record BoundConnection(TransactionStatus status, JdbcTransactionObjectSupport tr
         if (transaction.getClass().getEnclosingClass() != DataSourceTransactionManager.class) {
             transaction.flush();
         }
-    }
-
-    /** Returns the data sources whose connections are bound to this thread. */
-    static Set<Object> boundSources() {
-        return TransactionSynchronizationManager.getResourceMap().entrySet().stream()
-                .filter(bound -> bound.getValue() instanceof ConnectionHolder).map(Map.Entry::getKey)
-                .collect(Collectors.toSet());
-    }
-
-    /** Returns whether this thread has another connection that may write: a new one, or one in a transaction. */
-    boolean mayWriteElsewhere(Set<Object> earlierSources) throws SQLException {
-        for (Map.Entry<Object, Object> bound : TransactionSynchronizationManager.getResourceMap().entrySet()) {
-            if (!(bound.getValue() instanceof ConnectionHolder other) || other == holder()) {
-                continue;
-            }
-            boolean isNew = !earlierSources.contains(bound.getKey());
-            if (other.getConnectionHandle() == null ? isNew
-                    : (isNew || !other.getConnection().getAutoCommit()) && !other.getConnection().isReadOnly()) {
-                return true;
-            }
-        }
-        return false;
     }
 
     /** Returns the pool of this transaction. Unlike {@link #sourceOf}, it leaves a lazy connection unopened. */

@@ -1,5 +1,6 @@
 package io.leasehold.spring;
 
+import io.leasehold.SpringScope;
 import java.util.HashMap;
 import java.util.Map;
 import org.aopalliance.intercept.MethodInvocation;
@@ -15,6 +16,8 @@ final class CallerTransaction {
 
     private final MethodInvocation invocation;
     private final boolean exists = Transactions.isOpen();
+    /** A test's own transaction exists, and so does one whose commit has happened, but neither is in progress. */
+    private final boolean isInProgress = exists && SpringScope.isTransactionOpen();
     /** The connections and sessions that were bound to the caller's thread. */
     private final Map<Object, Object> resources = new HashMap<>();
     private Phase phase = Phase.BEFORE_BODY;
@@ -102,10 +105,18 @@ final class CallerTransaction {
         return caller != null && caller.exists && !caller.isSuspended;
     }
 
-    /** Returns whether an annotation is ending a call that has done no work in this thread's transaction. */
-    static boolean isUnaffected() {
+    /** Returns whether the innermost call has come from a transaction that is a test's own, or has committed. */
+    static boolean isOnlyNominal() {
         CallerTransaction caller = INNERMOST.get();
-        return caller != null && caller.exists && caller.phase != Phase.IN_BODY && !caller.isJoined;
+        return caller != null && caller.exists && !caller.isInProgress;
+    }
+
+    boolean exists() {
+        return exists;
+    }
+
+    boolean isInProgress() {
+        return isInProgress;
     }
 
     boolean isJoined() {

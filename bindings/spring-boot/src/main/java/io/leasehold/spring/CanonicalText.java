@@ -28,13 +28,16 @@ import org.springframework.util.ReflectionUtils;
 
 /** Writes the parts of one fingerprint in a form that is the same for equal values. Stored fingerprints rely on it. */
 final class CanonicalText {
+    /** It differs from the text "null", which a request may have. */
+    private static final String ABSENT_PART = "\0null\0";
+
     /** The objects whose fields are being written, so that a reference back to one ends. */
     private final List<Object> enclosing = new ArrayList<>();
     private String unstableType;
 
     /** Returns nothing for a part that its own text describes. */
     Optional<String> ofPart(Object part) {
-        return normalized(part, isContainer(part));
+        return part == null ? Optional.of(ABSENT_PART) : normalized(part, isContainer(part));
     }
 
     /** Returns the type of an object for which there was only its identity to write, or {@code null}. */

@@ -2,6 +2,8 @@ package io.leasehold.spring;
 
 import io.leasehold.Leasehold;
 import java.util.Locale;
+import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.core.env.Environment;
@@ -45,6 +47,7 @@ final class ClientFactory {
         // Spring reads the CLI's variable LEASEHOLD_STORE as leasehold.store, so that may be a URL.
         if (store == null || store.contains(":") || store.contains("=")) {
             requireResolved("store", store);
+            refuseSecondUrl(store, properties.getUrl());
             String url = properties.getUrl() == null ? store : properties.getUrl();
             if (url == null) {
                 throw new NoStoreAnalyzer.NoStoreException();
@@ -63,6 +66,15 @@ final class ClientFactory {
                 return RedisSettings.read(beans, environment, properties);
             default:
                 throw new IllegalStateException("leasehold.store (or LEASEHOLD_STORE) must be datasource or redis.");
+        }
+    }
+
+    /** The variable belongs to the host's other programs too, so an application may override it. */
+    private static void refuseSecondUrl(String store, String url) {
+        String variable = Objects.requireNonNullElse(System.getenv("LEASEHOLD_STORE"), "").strip();
+        if (store != null && url != null && !store.equals(url) && !store.equals(variable)) {
+            Reports.refuse("other-store", Map.of("option", "leasehold.store",
+                    "cause", "leasehold.url names another store", "advice", "leave one of the two empty"));
         }
     }
 

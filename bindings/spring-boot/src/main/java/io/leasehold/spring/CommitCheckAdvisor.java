@@ -44,9 +44,10 @@ final class CommitCheckAdvisor extends DefaultPointcutAdvisor {
         // A retry may have swallowed the interrupt of a loss.
         leases.forEach(Lease::check);
         boolean isCallers = CallerTransaction.isCurrent();
-        if (isCallers) {
+        if (isCallers ? !CallerTransaction.isOnlyNominal() : !Transactions.isActive()) {
             call.refuseIfDoneBeforeCommit();
-        } else {
+        }
+        if (!isCallers) {
             Transactions.afterCompletion(isCommitted -> {
                 call.setUndone(isCommitted ? null : ROLLED_BACK);
                 if (isCommitted) {
@@ -62,7 +63,19 @@ final class CommitCheckAdvisor extends DefaultPointcutAdvisor {
             return value;
         } finally {
             // Registered last, these follow the method's own callbacks, which may take long.
-            leases.forEach(lease -> Transactions.checkBeforeCommit(lease, isCallers));
+            checkBeforeCommit(call, leases, isCallers);
+        }
+    }
+
+    private static void checkBeforeCommit(MethodCall call, List<Lease> leases, boolean isCallers) {
+        for (Lease lease : leases) {
+            if (!(isCallers && call.isUnrelated(lease))) {
+                Transactions.checkBeforeCommit(lease, isCallers);
+            }
+        }
+        // A caller's transaction confirms the leases that it keeps.
+        if (!isCallers) {
+            call.unfenced().ifPresent(Transactions::confirmBeforeCommit);
         }
     }
 }

@@ -43,7 +43,8 @@ final class ContainerCalls {
                 || isDestroyMethod(method, type, named == null ? null : named.getDestroyMethodNames())) {
             return Optional.of(Map.of("function", title,
                     "cause", "Spring calls it to destroy the bean, and that call bypasses the proxy",
-                    "advice", "do the work in an @EventListener(ContextClosedEvent.class)"));
+                    "advice", "do the work in an @EventListener(ContextClosedEvent.class), or if Spring should not"
+                            + " call it, rename it or set @Bean(destroyMethod = \"\")"));
         }
         return Optional.empty();
     }

@@ -1,7 +1,6 @@
 package io.leasehold.spring;
 
 import io.leasehold.SpringWork;
-import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Savepoint;
@@ -10,11 +9,8 @@ import java.util.Deque;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.Set;
 import java.util.concurrent.atomic.AtomicReference;
-import org.aopalliance.intercept.MethodInvocation;
 import org.apache.commons.logging.LogFactory;
-import org.springframework.aop.support.AopUtils;
 
 /**
  * One try of a method with {@code db}, in its transaction. Any exception rolls that back, also a checked one.
@@ -26,10 +22,8 @@ import org.springframework.aop.support.AopUtils;
 final class DatabaseAttempt {
     private final List<DatabaseRun> runs;
     private final String title;
-    private final Method method;
     private final BoundConnection bound;
     private final JoinedTransaction transaction;
-    private final RollbackRules rules;
     private final ChosenSchema schema;
     /** The work that must be closed or aborted, with the innermost first. */
     private final Deque<Opened> opened = new ArrayDeque<>();
@@ -56,13 +50,11 @@ final class DatabaseAttempt {
         }
     }
 
-    DatabaseAttempt(List<DatabaseRun> runs, MethodInvocation invocation) {
+    DatabaseAttempt(List<DatabaseRun> runs) {
         this.runs = runs;
         title = runs.get(0).title();
-        method = AopUtils.getMostSpecificMethod(invocation.getMethod(), invocation.getThis().getClass());
         bound = Statements.get(title, () -> BoundConnection.current(title));
         transaction = JoinedTransaction.of(bound);
-        rules = new RollbackRules(title);
         schema = new ChosenSchema(bound.connection());
     }
 
@@ -118,13 +110,11 @@ final class DatabaseAttempt {
     }
 
     private Object proceed(Body body) throws Throwable {
-        Set<Object> earlierSources = BoundConnection.boundSources();
         Object value = null;
         try {
             value = LockedCall.finished(body.proceed());
         } catch (Throwable failure) {
             if (phase == Phase.BEFORE_CLAIM || phase == Phase.CLAIMED) {
-                rules.checkThrown(failure);
                 throw failure;
             }
         }
@@ -135,12 +125,6 @@ final class DatabaseAttempt {
         }
         if (phase == Phase.DONE_EARLIER) {
             return earlierResult;
-        }
-        if (Statements.get(title, () -> bound.mayWriteElsewhere(earlierSources))) {
-            Reports.inWork("other-data-source", title, Map.of("function", title,
-                    "advice", "name the transaction manager of the DataSource that it writes to in @Transactional,"
-                            + " or give it to the LeaseholdTemplate; if it only reads there, make that pool"
-                            + " read-only"));
         }
         return value;
     }
@@ -169,9 +153,6 @@ final class DatabaseAttempt {
     private Phase claim() {
         for (DatabaseRun run : runs) {
             SpringWork.Part part = run.join(transaction, schema);
-            if (run.kind() != DatabaseRun.Kind.LOCK) {
-                BegunTransactions.noteSafeToRepeat(bound.holder());
-            }
             if (!run.open(part, isFresh)) {
                 repeat = part;
                 earlierResult = part.replay();
@@ -179,7 +160,6 @@ final class DatabaseAttempt {
             }
             opened.push(new Opened(run, part));
         }
-        rules.checkDeclaration(method);
         return Phase.CLAIMED;
     }
 
@@ -212,7 +192,8 @@ final class DatabaseAttempt {
         Statements.get(title, schema::sharingDatabase).ifPresent(database -> {
             if (runs.stream().anyMatch(run -> run.kind() != DatabaseRun.Kind.LOCK && !run.name().contains(database))) {
                 Reports.inWork("changed-tenant", title, Map.of("function", title, "setting", "its database",
-                        "advice", "put " + database + " into the key, or create Leasehold's tables there"));
+                        "advice", "choose the tenant before the call, create Leasehold's tables in " + database
+                                + ", or put that name into the key, which repeats finished work"));
             }
         });
     }

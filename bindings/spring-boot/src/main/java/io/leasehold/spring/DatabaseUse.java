@@ -14,7 +14,7 @@ import org.springframework.util.ClassUtils;
  */
 record DatabaseUse(Duration maxIdle, boolean isAlwaysNew) {
     /** Returns nothing without {@code db}. Throws {@link IllegalArgumentException} if the method cannot use that. */
-    static Optional<DatabaseUse> of(boolean db, String maxIdle, Method method, Class<?> beanClass) {
+    static Optional<DatabaseUse> of(String title, boolean db, String maxIdle, Method method, Class<?> beanClass) {
         Optional<Duration> limit = Declarations.duration("maxIdle", maxIdle);
         if (!db) {
             if (limit.isPresent()) {
@@ -27,7 +27,13 @@ record DatabaseUse(Duration maxIdle, boolean isAlwaysNew) {
             throw new IllegalArgumentException("db cannot cover the work of a future, a Mono or a Flux, which goes on"
                     + " outside the transaction. Annotate a method that returns the finished value.");
         }
-        return Optional.of(Transactional.require(limit.orElse(null), method, beanClass));
+        return Optional.of(Transactional.require(title, limit.orElse(null), method, beanClass));
+    }
+
+    static void refuseBoth(boolean db, boolean withoutDb) {
+        if (db && withoutDb) {
+            throw new IllegalArgumentException("db and withoutDb contradict each other. Remove one of the two.");
+        }
     }
 
     static void requireJdbc() {
@@ -42,12 +48,13 @@ record DatabaseUse(Duration maxIdle, boolean isAlwaysNew) {
                 TransactionDefinition.PROPAGATION_REQUIRED, TransactionDefinition.PROPAGATION_REQUIRES_NEW,
                 TransactionDefinition.PROPAGATION_NESTED, TransactionDefinition.PROPAGATION_MANDATORY);
 
-        static DatabaseUse require(Duration maxIdle, Method method, Class<?> beanClass) {
+        static DatabaseUse require(String title, Duration maxIdle, Method method, Class<?> beanClass) {
             TransactionDefinition definition =
                     new AnnotationTransactionAttributeSource(false).getTransactionAttribute(method, beanClass);
             if (definition == null) {
                 throw new IllegalArgumentException("db needs a transaction. Add @Transactional.");
             }
+            RollbackRules.check(title, definition, type -> RollbackRules.canThrow(method, type));
             return require(maxIdle, definition);
         }
 

@@ -21,12 +21,14 @@ import java.lang.annotation.Target;
  * {@code ObjectMapper}, and otherwise a default mapper.
  *
  * <p>The application does not start if the method is private, static or final, if it returns a future, a {@code Mono},
- * a {@code Stream} or a {@code ResponseEntity}, or if {@link #remember} is {@code forever} without {@link #db}.
+ * a {@code Stream} or a {@code ResponseEntity}, or if {@link #remember} is {@code forever} without {@link #db}. Nor
+ * does it start if the key adds two numbers, looks like a template or has the same fixed text as the key of another
+ * method, unless it is {@link #verbatim}.
  *
- * <p>Annotate the service rather than its controller, because a {@code ResponseEntity} cannot be stored. Even the first
- * caller gets the result as decoded from JSON, so fields that Jackson ignores are missing. Declare exact types: in a
- * {@code Map<String, Object>}, a {@code BigDecimal} comes back as a {@code Double}, and a small {@code Long} as an
- * {@code Integer}.
+ * <p>Annotate the service rather than its controller, because a {@code ResponseEntity} cannot be stored. The first
+ * caller gets the method's own value. If its JSON would not give that value back, as for a subclass of the declared
+ * type or an object that is declared as {@code Object}, a repeat gets {@link io.leasehold.ResultUnavailableException}.
+ * So declare exact types, such as records.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)
@@ -39,7 +41,7 @@ public @interface Idempotent {
      * {@return a SpEL expression for the request's content} The same key with another content is refused.
      *
      * <p>Decimals, times, records, arrays and collections are compared by value. Any other part needs a text that is
-     * the same on every node.
+     * the same on every node. {@code null} is a value of its own.
      */
     String fingerprint() default "";
 
@@ -47,8 +49,8 @@ public @interface Idempotent {
     String waitFor() default "";
 
     /**
-     * {@return how long the result is kept, such as <code>7d</code>} The default is 24 hours. With {@link #db}, it may
-     * be {@code forever}.
+     * {@return how long the result is kept, such as <code>7d</code>} The default is 24 hours, and with
+     * {@link #db} it is {@code forever}.
      */
     String remember() default "";
 
@@ -70,4 +72,13 @@ public @interface Idempotent {
 
     /** {@return how long a transaction with <code>db</code> may idle} The default is the TTL, and at least a minute. */
     String maxIdle() default "";
+
+    /**
+     * {@return whether the call is unrelated to its caller's transaction} Set it for an effect outside the
+     * database, which a rollback does not undo. A call with neither this nor {@link #db} is refused in a transaction.
+     */
+    boolean withoutDb() default false;
+
+    /** {@return whether the key is used as it is, although it looks like a mistake or like that of another method} */
+    boolean verbatim() default false;
 }

@@ -20,8 +20,8 @@ final class IdempotentAdvisor extends MethodAdvisor<IdempotentMethod> {
     private static final Log LOG = LogFactory.getLog(Idempotent.class);
 
     private final Codecs codecs;
-    /** The first method for each form of a key. */
-    private final Map<String, String> titles = new ConcurrentHashMap<>();
+    /** The first declaration of each form of a key. Several beans may inherit or implement one. */
+    private final Map<String, String> declarations = new ConcurrentHashMap<>();
 
     /** Takes the value of a call that has had no effect past the core, which then stores nothing. */
     private static final class Undone extends RuntimeException {
@@ -48,11 +48,9 @@ final class IdempotentAdvisor extends MethodAdvisor<IdempotentMethod> {
 
     @Override
     IdempotentMethod read(Method method, Class<?> beanClass, UnaryOperator<String> placeholders) {
-        IdempotentMethod read = IdempotentMethod.of(method, beanClass, placeholders, isStrict());
-        String other = titles.putIfAbsent(read.key().shape(), read.title());
-        if (other != null && !other.equals(read.title())) {
-            Reports.ofDeclaration(Idempotent.class, "shared-key-form", isStrict(),
-                    Map.of("function", read.title(), "other", other, "example", "\"'refund:' + #id\""));
+        IdempotentMethod read = IdempotentMethod.of(method, beanClass, placeholders);
+        if (!read.isVerbatim()) {
+            refuseSharedForm(read.key(), method);
         }
         return read;
     }
@@ -113,9 +111,23 @@ final class IdempotentAdvisor extends MethodAdvisor<IdempotentMethod> {
         }
     }
 
+    private void refuseSharedForm(NameExpression key, Method method) {
+        Method annotated = Declarations.source(Declarations.annotations(method).get(Idempotent.class), method);
+        String title = Declarations.title(Idempotent.class, annotated);
+        String other = declarations.putIfAbsent(key.shape(), title);
+        if (other != null && !other.equals(title)) {
+            Reports.refuse("shared-key-form",
+                    Map.of("function", title, "other", other, "example", "\"'refund:' + #id\""));
+        }
+    }
+
     private static Object work(IdempotentMethod method, Lease lease, MethodInvocation invocation) throws Exception {
-        MethodCall.of(invocation).noteUnrecorded(lease);
-        Object value = proceed(method.title(), lease, invocation);
+        if (method.isWithoutDb()) {
+            MethodCall.of(invocation).noteUnrelated(lease);
+        } else {
+            MethodCall.of(invocation).noteUnrecorded(lease);
+        }
+        Object value = LockedCall.finished(proceed(method.title(), lease, invocation));
         if (MethodCall.of(invocation).undoneReason() != null) {
             throw new Undone(value);
         }

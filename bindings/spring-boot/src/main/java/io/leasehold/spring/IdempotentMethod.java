@@ -2,8 +2,6 @@ package io.leasehold.spring;
 
 import io.leasehold.IdempotentCall;
 import io.leasehold.Leasehold;
-import io.leasehold.Mistakes;
-import io.leasehold.Mistakes.Moment;
 import io.leasehold.SpringWork;
 import java.lang.reflect.Method;
 import java.lang.reflect.Type;
@@ -12,7 +10,6 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.core.GenericTypeResolver;
 import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.MergedAnnotation;
@@ -21,11 +18,10 @@ import org.springframework.expression.EvaluationException;
 /** An {@link Idempotent} method whose declaration has been checked. */
 record IdempotentMethod(String title, NameExpression key, Optional<NameExpression> fingerprint,
         Optional<Duration> waitFor, UnaryOperator<IdempotentCall> remember, Optional<Duration> ttl, String note,
-        Type result, Optional<DatabaseUse> db) {
+        Type result, Optional<DatabaseUse> db, boolean isWithoutDb, boolean isVerbatim) {
 
     /** Throws {@link IllegalStateException} if the method would run unlocked, or its result could not be replayed. */
-    static IdempotentMethod of(
-            Method method, Class<?> beanClass, UnaryOperator<String> placeholders, boolean isStrict) {
+    static IdempotentMethod of(Method method, Class<?> beanClass, UnaryOperator<String> placeholders) {
         String title = Declarations.title(Idempotent.class, method);
         MergedAnnotation<Idempotent> found = Declarations.annotations(method).get(Idempotent.class);
         Idempotent idempotent = found.synthesize();
@@ -35,15 +31,22 @@ record IdempotentMethod(String title, NameExpression key, Optional<NameExpressio
             Type result = GenericTypeResolver.resolveType(method.getGenericReturnType(), beanClass);
             DeferredWork.requireValue(ResolvableType.forMethodReturnType(method, beanClass).toClass());
             Codecs.check(result);
-            return new IdempotentMethod(title,
-                    new NameExpression(placeholders.apply(idempotent.value()), annotated, isStrict),
-                    Optional.of(placeholders.apply(idempotent.fingerprint())).filter(text -> !text.isBlank())
-                            .map(text -> new NameExpression(text, annotated, isStrict)),
+            DatabaseUse.refuseBoth(idempotent.db(), idempotent.withoutDb());
+            NameExpression key = new NameExpression(placeholders.apply(idempotent.value()), annotated);
+            Optional<NameExpression> fingerprint = Optional.of(placeholders.apply(idempotent.fingerprint()))
+                    .filter(text -> !text.isBlank()).map(text -> new NameExpression(text, annotated));
+            if (!idempotent.verbatim()) {
+                key.refuseTemplate(title);
+                key.refuseSum(title);
+                fingerprint.ifPresent(expression -> expression.refuseTemplate(title));
+            }
+            return new IdempotentMethod(title, key, fingerprint,
                     Declarations.duration("waitFor", placeholders.apply(idempotent.waitFor())),
                     readRemember(placeholders.apply(idempotent.remember()), idempotent.db()),
                     Declarations.ttl(placeholders.apply(idempotent.ttl())),
                     placeholders.apply(idempotent.note()), result,
-                    DatabaseUse.of(idempotent.db(), placeholders.apply(idempotent.maxIdle()), method, beanClass));
+                    DatabaseUse.of(title, idempotent.db(), placeholders.apply(idempotent.maxIdle()), method, beanClass),
+                    idempotent.withoutDb(), idempotent.verbatim());
         } catch (IllegalArgumentException error) {
             throw new IllegalStateException(title + ": " + error.getMessage(), error);
         }
@@ -56,14 +59,20 @@ record IdempotentMethod(String title, NameExpression key, Optional<NameExpressio
     IdempotentCall call(Leasehold client, LeaseholdProperties defaults, String name, Object[] arguments) {
         Optional<Fingerprint> content =
                 fingerprint.map(expression -> evaluate("fingerprint", () -> Fingerprint.of(expression, arguments)));
-        content.map(Fingerprint::unstableType).ifPresent(type -> {
-            Map<String, String> details = Map.of("function", title, "type", type);
-            Mistakes.report("unstable-fingerprint", Moment.BEFORE, Mistakes.isStrict(client), title, details)
-                    .ifPresent(LogFactory.getLog(Idempotent.class)::warn);
-        });
+        content.map(Fingerprint::unstableType).ifPresent(type ->
+                Reports.refuse("unstable-fingerprint", Map.of("function", title, "type", type)));
         IdempotentCall call = client.idempotent(name).ttl(ttl.orElse(defaults.getTtl()));
         call = SpringWork.describe(call, title, content.map(Fingerprint::canonical).orElse(null));
-        call = content.map(Fingerprint::text).map(call::fingerprint).orElse(call);
+        if (content.isPresent()) {
+            call = call.fingerprint(content.get().text());
+        }
+        if (isVerbatim) {
+            call = call.verbatim();
+        }
+        if (db.isEmpty()) {
+            // Only the advice inside the method's transaction can tell whether that is its caller's.
+            call = call.withoutDb();
+        }
         call = waitFor.map(call::waitFor).orElse(call);
         if (!note.isBlank()) {
             call = call.note(note);

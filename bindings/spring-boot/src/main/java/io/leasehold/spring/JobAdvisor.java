@@ -66,7 +66,9 @@ final class JobAdvisor extends MethodAdvisor<JobMethod> {
     }
 
     private static Object work(JobMethod method, JobRun run, MethodInvocation invocation) throws Exception {
-        MethodCall.of(invocation).noteNewLock(method.title(), run.lease());
+        if (!method.isWithoutDb()) {
+            MethodCall.of(invocation).noteNewLock(method.title(), run.lease());
+        }
         Optional<DatabaseRun> inDatabase = enter(method, run, invocation);
         CurrentJob.proceedWith(run, invocation::proceed);
         inDatabase.filter(DatabaseRun::isOpen)
@@ -77,7 +79,9 @@ final class JobAdvisor extends MethodAdvisor<JobMethod> {
     private static Optional<DatabaseRun> enter(JobMethod method, JobRun run, MethodInvocation invocation) {
         MethodCall call = MethodCall.of(invocation);
         call.add(run);
-        if (method.db().isEmpty()) {
+        if (method.isWithoutDb()) {
+            call.noteUnrelated(run.lease());
+        } else if (method.db().isEmpty()) {
             call.noteUnrecorded(run.lease());
         }
         return method.db().map(db -> addDatabaseRun(method.title(), db, run, call));

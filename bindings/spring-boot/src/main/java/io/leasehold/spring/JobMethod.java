@@ -19,7 +19,7 @@ import org.springframework.scheduling.annotation.Scheduled;
 
 /** A {@link LockedJob} method whose declaration has been checked. */
 final class JobMethod {
-    private static final String SCHEDULER_LOCK = "net.javacrumbs.shedlock.spring.annotation.SchedulerLock";
+    static final String SCHEDULER_LOCK = "net.javacrumbs.shedlock.spring.annotation.SchedulerLock";
 
     private final String title;
     private final String name;
@@ -27,6 +27,7 @@ final class JobMethod {
     private final Duration atLeast;
     private final Job.OnFail onFail;
     private final Optional<DatabaseUse> db;
+    private final boolean isWithoutDb;
     /** The options of every run. */
     private final List<UnaryOperator<Job>> options = new ArrayList<>();
     /** The options that need a cron expression, by their attributes. */
@@ -36,8 +37,15 @@ final class JobMethod {
         this.title = title;
         this.db = db;
         name = placeholders.apply(job.value());
-        if (name.isBlank() || name.startsWith("'") || name.contains("#{")) {
+        isWithoutDb = job.withoutDb();
+        if (name.isBlank()) {
             throw new IllegalArgumentException("the name must be plain text, as in @LockedJob(\"report\").");
+        }
+        if (job.verbatim()) {
+            options.add(Job::verbatim);
+        } else if (name.startsWith("'") || name.contains("#{")) {
+            Reports.refuse("constant-name", Map.of("function", title, "name", name, "advice",
+                    "write plain text, as in @LockedJob(\"report\")"));
         }
         ttl = Declarations.ttl(placeholders.apply(job.ttl()));
         atLeast = Declarations.duration("atLeast", placeholders.apply(job.atLeast())).orElse(Duration.ZERO);
@@ -54,7 +62,8 @@ final class JobMethod {
         if (db.isPresent() && job.after() != Job.After.SUCCESS) {
             throw new IllegalArgumentException("db marks the job as done when it commits. Remove after, or db.");
         }
-        db.ifPresent(any -> options.add(SpringJobs::withDatabase));
+        // Without db, only the advice inside the method's transaction can tell whether that is its caller's.
+        options.add(db.isPresent() ? SpringJobs::withDatabase : Job::withoutDb);
         readCronOptions(job, placeholders);
     }
 
@@ -64,8 +73,9 @@ final class JobMethod {
         try {
             check(method, beanClass);
             LockedJob job = Declarations.annotations(method).get(LockedJob.class).synthesize();
+            DatabaseUse.refuseBoth(job.db(), job.withoutDb());
             return new JobMethod(title, job, placeholders,
-                    DatabaseUse.of(job.db(), placeholders.apply(job.maxIdle()), method, beanClass));
+                    DatabaseUse.of(title, job.db(), placeholders.apply(job.maxIdle()), method, beanClass));
         } catch (IllegalArgumentException error) {
             throw new IllegalStateException(title + ": " + error.getMessage(), error);
         }
@@ -81,6 +91,10 @@ final class JobMethod {
 
     Optional<DatabaseUse> db() {
         return db;
+    }
+
+    boolean isWithoutDb() {
+        return isWithoutDb;
     }
 
     Duration atLeast() {

@@ -13,7 +13,7 @@ import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 
 /**
  * A lazy connection of a routing data source, which picks its database at the first statement. With {@code db}, that is
- * Leasehold's own. This reports a method whose first statement would have gone elsewhere.
+ * Leasehold's own. This refuses a method whose first statement would have gone elsewhere.
  */
 final class LazyRoute {
     /** The field in which the handler of a lazy connection has the real one. */
@@ -60,18 +60,14 @@ final class LazyRoute {
     /** Runs the method. It may reset the tenant before it returns, so the check comes at its first statement. */
     Object watch(Body method) throws Throwable {
         Object real = handler.fieldOfSpring(TARGET);
-        if (real != null) {
-            handler.setField(TARGET, Proxy.newProxyInstance(LazyRoute.class.getClassLoader(),
-                    new Class<?>[] {Connection.class}, (proxy, called, arguments) -> forward(real, called, arguments)));
-        }
+        handler.setField(TARGET, Proxy.newProxyInstance(LazyRoute.class.getClassLoader(),
+                new Class<?>[] {Connection.class}, (proxy, called, arguments) -> forward(real, called, arguments)));
         try {
             Object value = method.proceed();
             checkOnce();
             return value;
         } finally {
-            if (real != null) {
-                handler.setField(TARGET, real);
-            }
+            handler.setField(TARGET, real);
         }
     }
 

@@ -17,8 +17,8 @@ import org.springframework.core.env.Environment;
  *
  * <p>If the application defines its own {@code Leasehold} bean, the properties {@code store}, {@code url},
  * {@code options}, {@code username}, {@code password}, {@code namespace}, {@code timeout} and {@code circuit-breaker}
- * do not apply to it, and {@code strict} applies only to declarations. A warning says so if that bean has no URL and
- * uses the local file.
+ * do not apply to it, and {@code strict} applies only to declarations. Startup fails if {@code store} or {@code url} is
+ * set, and that bean has no URL and uses the local file.
  *
  * <h2>Settings that {@code leasehold.store} copies</h2>
  *
@@ -67,7 +67,7 @@ public final class LeaseholdAutoConfiguration {
 
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-    static IgnoredStoreWarning leaseholdIgnoredStoreWarning(Environment environment) {
-        return new IgnoredStoreWarning(environment);
+    static IgnoredStoreCheck leaseholdIgnoredStoreCheck(Environment environment) {
+        return new IgnoredStoreCheck(environment);
     }
 }

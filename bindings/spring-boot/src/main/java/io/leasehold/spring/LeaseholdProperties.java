@@ -32,7 +32,7 @@ class LeaseholdProperties {
     private Duration ttl = Duration.ofSeconds(30);
     /** How long a @Locked method waits for its lock. */
     private Duration waitFor = Duration.ofSeconds(10);
-    /** Whether a mistake in the application throws instead of logging a warning. Turn it on in tests. */
+    /** Whether a warning about a mistake in the application is thrown instead. Turn it on in tests. */
     private Boolean strict;
     private final Shedlock shedlock = new Shedlock();
 
@@ -43,16 +43,15 @@ class LeaseholdProperties {
         return ttl;
     }
 
-    /** Warns of each time that has no unit. Spring reads it as milliseconds, where most people mean seconds. */
+    /** Refuses a time that has no unit. Spring reads it as milliseconds, where most people mean seconds. */
     @Autowired
-    void warnOfMissingUnits(Environment environment) {
+    void refuseMissingUnits(Environment environment) {
         Binder binder = Binder.get(environment);
         for (String property : List.of("timeout", "circuit-breaker", "ttl", "wait-for")) {
             String name = "leasehold." + property;
             String value = binder.bind(name, String.class).orElse("").strip();
             if (value.matches("\\+?0*[1-9]\\d*")) {
-                Reports.ofDeclaration(LeaseholdProperties.class, "missing-unit", Reports.isStrict(environment),
-                        Map.of("setting", name, "value", value));
+                Reports.refuse("missing-unit", Map.of("setting", name, "value", value));
             }
         }
     }

@@ -36,8 +36,7 @@ import org.springframework.util.Assert;
  * definition of a propagation, an isolation level and a timeout.
  *
  * <p>The starter watches a transaction manager that is a bean, or that was given to a template. For any other manager,
- * it cannot refuse a call in {@code afterCommit}, warn of a separate commit, or notice a callback that spoils the
- * transaction at the last moment.
+ * it cannot refuse a call in {@code afterCommit}, or notice a callback that spoils the transaction at the last moment.
  */
 public final class LeaseholdTemplate {
     private static final String TITLE = "LeaseholdTemplate in ";
@@ -66,6 +65,7 @@ public final class LeaseholdTemplate {
         Assert.notNull(definition, "definition must not be null");
         DatabaseUse.requireJdbc();
         db = DatabaseUse.Transactional.require(null, definition);
+        RollbackRules.check("a LeaseholdTemplate", definition, type -> true);
         proxy = new TemplateProxy(manager, definition);
         TransactionWatch.watch(manager);
     }
@@ -132,9 +132,9 @@ public final class LeaseholdTemplate {
         Assert.notNull(lock, "lock must not be null");
         Assert.notNull(wait, "wait must not be null");
         Assert.notNull(work, "work must not be null");
-        String title = TITLE + TransactionWarnings.place();
+        String title = TITLE + Callers.place();
         Set<String> names = new LinkedHashSet<>(SpringLocks.namesForDatabase(lock));
-        LockUse use = new LockUse(title, Access.EXCLUSIVE, LockedMethod.Busy.THROW, false, Optional.of(db));
+        LockUse use = new LockUse(title, Access.EXCLUSIVE, LockedMethod.Busy.THROW, false, Optional.of(db), false);
         LockRequest request = new LockRequest(use, names, lock, wait);
         MethodInterceptor advice = invocation -> new LockedCall(request, invocation).runOnThisThread();
         return this.<T, E>execute(title, advice, () -> work.run(CurrentLease.get()));
@@ -154,7 +154,7 @@ public final class LeaseholdTemplate {
     public <T, E extends Exception> JobResult<T> run(Job job, Job.Work<T, E> work) throws E {
         Assert.notNull(job, "job must not be null");
         Assert.notNull(work, "work must not be null");
-        String title = TITLE + TransactionWarnings.place();
+        String title = TITLE + Callers.place();
         EventLoops.warnIfBlocked(title, job);
         MethodInterceptor advice = invocation -> {
             JobResult<Object> result = SpringJobs.withDatabase(job).run(run -> attempt(title, run, invocation));
@@ -173,7 +173,7 @@ public final class LeaseholdTemplate {
     public Schedule schedule(Job job, Job.Work<?, ? extends Exception> work) {
         Assert.notNull(job, "job must not be null");
         Assert.notNull(work, "work must not be null");
-        String title = TITLE + TransactionWarnings.place();
+        String title = TITLE + Callers.place();
         return SpringJobs.withDatabase(job)
                 .schedule(run -> proxy.run(invocation -> attempt(title, run, invocation), () -> perform(work)));
     }
@@ -182,10 +182,9 @@ public final class LeaseholdTemplate {
             IdempotentCall call, JsonCodec<Object> codec, IdempotentCall.Work<? extends T, E> work) throws E {
         Assert.notNull(call, "call must not be null");
         Assert.notNull(work, "work must not be null");
-        String function = SpringWork.functionOf(call, work);
-        String title = TITLE + function;
+        String title = TITLE + Callers.place();
         EventLoops.warnIfBlocked(title, call);
-        IdempotentCall described = SpringWork.describe(call, function, null);
+        IdempotentCall described = SpringWork.describe(call, title, null);
         MethodInterceptor advice = invocation -> {
             MethodRoute route = new MethodRoute(title, db, proxy.transactionAdvice(), invocation);
             return IdempotentAdvisor.runInDatabase(title, db, described, codec, route, invocation);

@@ -69,6 +69,13 @@ final class LoadedEntities {
         return entities.isEmpty() ? Optional.empty() : Optional.of(new LoadedEntities(session, entities));
     }
 
+    /** A lock with {@code db} that no annotation declares, such as a template's, is known only from its first use. */
+    static void watchCollections(Object holder) {
+        if (delegateOf((EntityManagerHolder) holder) instanceof SessionImplementor session) {
+            WholeCollections.watch(session.getFactory());
+        }
+    }
+
     static boolean haveChanges(Object holder) {
         return !(delegateOf((EntityManagerHolder) holder) instanceof SessionImplementor session) || session.isDirty();
     }

@@ -48,9 +48,12 @@ final class LoadedEntity {
         return persister;
     }
 
-    /** A version makes a stale write fail, and a row that this transaction has locked or written cannot change. */
+    /**
+     * Optimistic locking, by a version or by the loaded values, makes a stale write fail, and a refresh would defeat
+     * it. A row that this transaction has locked or written cannot change.
+     */
     boolean canBeStale() {
-        return !persister.isVersioned() && !hasRowLock();
+        return !persister.isVersioned() && !persister.optimisticLockStyle().isAllOrDirty() && !hasRowLock();
     }
 
     boolean hasRowLock() {

@@ -10,7 +10,7 @@ import java.util.function.UnaryOperator;
 /** The kind of lock that a {@link Locked} method takes, and the expressions for its names. */
 record LockForm(NameExpression name, Optional<NameExpression> each, Access access, int permits, boolean isFair) {
     /** Throws {@link IllegalArgumentException} for attributes that name no lock. */
-    static LockForm of(Locked locked, Method annotated, UnaryOperator<String> placeholders, boolean isStrict) {
+    static LockForm of(Locked locked, Method annotated, UnaryOperator<String> placeholders) {
         String name = placeholders.apply(locked.value());
         String each = placeholders.apply(locked.each());
         String permits = placeholders.apply(locked.permits()).strip();
@@ -21,10 +21,10 @@ record LockForm(NameExpression name, Optional<NameExpression> each, Access acces
             throw new IllegalArgumentException("only one of read, permits and each can be set.");
         }
         if (!each.isBlank()) {
-            return new LockForm(NameExpression.forEach(name, annotated, isStrict),
-                    Optional.of(new NameExpression(each, annotated, isStrict)), Access.EXCLUSIVE, 0, locked.fair());
+            return new LockForm(NameExpression.forEach(name, annotated),
+                    Optional.of(new NameExpression(each, annotated)), Access.EXCLUSIVE, 0, locked.fair());
         }
-        NameExpression single = new NameExpression(name, annotated, isStrict);
+        NameExpression single = new NameExpression(name, annotated);
         if (!permits.isEmpty()) {
             return new LockForm(single, Optional.empty(), Access.PERMIT, Integer.parseInt(permits), locked.fair());
         }

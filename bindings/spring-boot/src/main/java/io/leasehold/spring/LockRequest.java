@@ -22,12 +22,15 @@ final class LockRequest {
     private final LockUse use;
     private final Set<String> names;
     private final LeaseLock lock;
+    /** The same lock, which the core leaves alone. Only the method's advice can tell which transaction it runs in. */
+    private final LeaseLock detached;
     private final Duration waitFor;
 
     LockRequest(LockUse use, Set<String> names, LeaseLock lock, Duration waitFor) {
         this.use = use;
         this.names = names;
         this.lock = lock;
+        detached = lock.withoutDb();
         this.waitFor = waitFor;
     }
 
@@ -45,7 +48,7 @@ final class LockRequest {
 
     /** Waits for a lease that belongs to the call. */
     Holding acquire() throws InterruptedException {
-        return holding(use.failsOpen() ? lock.failOpen().acquire(waitFor) : lock.acquire(waitFor));
+        return holding(use.failsOpen() ? detached.failOpen().acquire(waitFor) : detached.acquire(waitFor));
     }
 
     /**
@@ -53,23 +56,28 @@ final class LockRequest {
      * cancelled just after it has received the lease, which nothing would then release.
      */
     CompletableFuture<? extends AutoCloseable> acquireAsync() {
-        return use.failsOpen() ? lock.failOpen().acquireAsync(waitFor) : lock.acquireAsync(waitFor);
+        return use.failsOpen() ? detached.failOpen().acquireAsync(waitFor) : detached.acquireAsync(waitFor);
     }
 
     /** Enters the reentrant lock. If the result has a lease, the thread must unlock that. */
     Holding enter() throws InterruptedException {
         if (!use.failsOpen()) {
-            ReentrantLeaseLock entered = lock.reentrant();
+            ReentrantLeaseLock entered = reentrant();
             entered.lockWithin(waitFor);
             return holding(entered.lease());
         }
-        ReentrantFailOpenLock entered = lock.failOpen().reentrant();
+        ReentrantFailOpenLock entered = detached.failOpen().reentrant();
         entered.lockWithin(waitFor);
         Optional<Lease> lease = entered.lease();
         if (lease.isEmpty()) {
             entered.unlock();
         }
         return new Holding(lease, use.access());
+    }
+
+    /** Returns the reentrant lock that {@link #enter} enters. */
+    ReentrantLeaseLock reentrant() {
+        return detached.reentrant();
     }
 
     /** Reads the result of an acquire, which is a {@link Lease} or a {@link Held}. */

@@ -55,6 +55,8 @@ import java.lang.annotation.Target;
  * <ul>
  *   <li>The name uses an unknown variable, or a parameter's name in a class that was compiled without
  *       {@code -parameters}. {@code #p0} works without that flag.
+ *   <li>The name adds two numbers or looks like a template, unless it is {@link #verbatim}.
+ *   <li>The method is {@code @Scheduled}, so that every node would run it in turn. Use {@link LockedJob}.
  *   <li>The method returns something whose work would run after the release, such as a {@code Stream}, a
  *       {@code Callable}, a {@code Mono<Flux>} or a publisher that is not Reactor's.
  *   <li>The method is a Kotlin {@code suspend} function or returns a {@code Flow}. Return {@code mono { .. }} instead.
@@ -129,4 +131,13 @@ public @interface Locked {
 
     /** {@return how long a transaction with <code>db</code> may idle} The default is the TTL, and at least a minute. */
     String maxIdle() default "";
+
+    /**
+     * {@return whether the lock is unrelated to its caller's transaction} It then ends with the call. Otherwise it
+     * lasts until that transaction ends, and is refused if the transaction may read data from before the lock.
+     */
+    boolean withoutDb() default false;
+
+    /** {@return whether the name is used as it is, although it adds two numbers or looks like a template} */
+    boolean verbatim() default false;
 }

@@ -23,7 +23,7 @@ final class LockedAdvisor extends MethodAdvisor<LockedMethod> {
 
     @Override
     LockedMethod read(Method method, Class<?> beanClass, UnaryOperator<String> placeholders) {
-        return LockedMethod.of(method, beanClass, placeholders, isStrict());
+        return LockedMethod.of(method, beanClass, placeholders);
     }
 
     @Override

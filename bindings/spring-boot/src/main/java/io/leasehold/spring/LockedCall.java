@@ -3,14 +3,11 @@ package io.leasehold.spring;
 import io.leasehold.BusyException;
 import io.leasehold.Lease;
 import io.leasehold.LeaseLostException;
-import io.leasehold.Mistakes;
-import io.leasehold.Mistakes.Moment;
 import io.leasehold.ReentrantLeaseLock;
 import io.leasehold.SpringScope;
 import io.leasehold.SpringWork;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
@@ -28,6 +25,8 @@ final class LockedCall {
     private final LockRequest request;
     private final MethodInvocation invocation;
     private final CallerTransaction caller = CallerTransaction.current();
+    /** Whether the core defers the release to the end of the caller's transaction. */
+    private boolean isKeptByCore;
 
     @FunctionalInterface
     private interface Acquire {
@@ -62,12 +61,9 @@ final class LockedCall {
             return CompletableFuture.completedFuture(request.skippedValue());
         }
         CompletionStage<?> work;
-        if (holding.lease().isPresent()) {
-            noteNewLease(holding.lease().get());
-            caller.onJoin(this::reportIfUnfenced);
-        }
         MethodCall.of(invocation).setHoldings(List.of(holding));
         try {
+            holding.lease().ifPresent(this::begin);
             work = (CompletionStage<?>) CurrentLease.proceedWith(holding, invocation::proceed);
         } catch (Throwable failure) {
             release(holding, endOfTransaction(holding)).join();
@@ -84,10 +80,10 @@ final class LockedCall {
     }
 
     private Object runEntered() throws Throwable {
-        ReentrantLeaseLock entered = request.lock().reentrant();
+        ReentrantLeaseLock entered = request.reentrant();
         Holding holding = acquire(request::enter);
         return holding == null ? request.skippedValue() : runThen(holding, entered.getHoldCount() == 1, lease -> {
-            if (entered.getHoldCount() == 1 && !keepInWork(lease) && caller.isJoined()) {
+            if (entered.getHoldCount() == 1 && !keepFenced(lease) && needsHold()) {
                 Transactions.holdUntilEnd(lease, entered::unlock);
                 lease.check();
             } else {
@@ -99,7 +95,7 @@ final class LockedCall {
     private Object runWithOwnLease() throws Throwable {
         Holding holding = acquire(request::acquire);
         return holding == null ? request.skippedValue() : runThen(holding, true, lease -> {
-            if (!keepInWork(lease) && caller.isJoined()) {
+            if (!keepFenced(lease) && needsHold()) {
                 Transactions.keepUntilEnd(request.use(), lease);
                 lease.check();
             } else {
@@ -108,39 +104,52 @@ final class LockedCall {
         });
     }
 
-    /** Tells enclosing work with {@code db} of a lease that will last until its transaction ends. */
-    private void beginInWork(Lease lease) {
-        if (SpringScope.isWorking() && request.use().access() == Access.EXCLUSIVE) {
-            caller.onJoin(() -> SpringScope.begin(request.lock(), lease));
-        } else if (Transactions.isOpen()) {
-            if (!isBorrowed(lease)) {
-                caller.onJoin(this::reportIfUnfenced);
-            }
-        } else if (request.use().db().isEmpty()) {
-            SpringScope.begin(request.lock(), lease);
-        }
-    }
-
-    /** A semaphore protects no data, so it does not matter what its caller's transaction has read. */
-    private void reportIfUnfenced() {
+    /** Ties a new lease to the transaction in which the method will run. */
+    private void begin(Lease lease) {
         LockUse use = request.use();
-        if (use.db().isEmpty() && use.access() != Access.PERMIT) {
-            Reports.ofTransaction("kept-without-db", Moment.BEFORE, Mistakes.isStrict(request.lock()), use.title(),
-                    Map.of("function", use.title(),
-                            "advice", "put @Locked on the method that begins the transaction, or set db = true"));
+        MethodCall call = MethodCall.of(invocation);
+        if (use.db().isEmpty()) {
+            call.noteUnfenced(lease);
+        }
+        if (use.isWithoutDb()) {
+            call.noteUnrelated(lease);
+            return;
+        }
+        // A semaphore protects no data, so it does not matter what was loaded before it.
+        if (use.access() != Access.PERMIT && !isBorrowed(lease)) {
+            call.noteNewLock(use.title(), lease);
+        }
+        if (use.db().isPresent() || use.access() != Access.EXCLUSIVE) {
+            return;
+        }
+        if (!caller.exists()) {
+            // The caller may be the work of in(dataSource).
+            SpringScope.begin(request.lock(), lease);
+        } else if (caller.isInProgress()) {
+            caller.onJoin(() -> keepInCurrentTransaction(lease));
         }
     }
 
-    /** Returns whether a transaction that has work with {@code db} has taken over the lease. */
-    private boolean keepInWork(Lease lease) {
-        if (request.use().db().isPresent()) {
-            return caller.isJoined() && SpringScope.keepFenced(request.lock(), lease);
+    /** Under another transaction manager, the current transaction ends before the caller's. */
+    private void keepInCurrentTransaction(Lease lease) {
+        if (CallerTransaction.isCurrent()) {
+            SpringScope.begin(request.lock(), lease);
+            isKeptByCore = true;
         }
-        // The work of in(dataSource) may end before a transaction of Spring in which the method has written.
-        if (Transactions.isOpen() && !(caller.isJoined() && SpringScope.isWorking())) {
+    }
+
+    /** Returns whether the caller's transaction has taken over the lease of a lock with {@code db}. */
+    private boolean keepFenced(Lease lease) {
+        return request.use().db().isPresent() && caller.isJoined() && SpringScope.keepFenced(request.lock(), lease);
+    }
+
+    /** Returns whether the starter itself must hold the lease until the caller's transaction ends. */
+    private boolean needsHold() {
+        LockUse use = request.use();
+        if (use.isWithoutDb() || isKeptByCore || !caller.isJoined()) {
             return false;
         }
-        return SpringScope.keep(request.lock(), lease);
+        return use.db().isPresent() || caller.isInProgress();
     }
 
     private Object runThen(Holding holding, boolean isNew, Consumer<Lease> end) throws Throwable {
@@ -150,7 +159,7 @@ final class LockedCall {
         Release release = () -> end.accept(holding.lease().get());
         try (release) {
             if (isNew) {
-                beginInWork(holding.lease().get());
+                begin(holding.lease().get());
             }
             return proceed(holding, isNew);
         }
@@ -159,9 +168,6 @@ final class LockedCall {
     /** {@code isNew} says that the lease is this call's, and not one that its caller holds. */
     private Object proceed(Holding holding, boolean isNew) throws Throwable {
         MethodCall call = MethodCall.of(invocation);
-        if (isNew) {
-            noteNewLease(holding.lease().orElseThrow());
-        }
         List<DatabaseRun> runs = databaseRuns(holding, isNew);
         runs.forEach(call::add);
         try {
@@ -172,12 +178,6 @@ final class LockedCall {
                 return request.skippedValue();
             }
             throw busy;
-        }
-    }
-
-    private void noteNewLease(Lease lease) {
-        if (request.use().access() != Access.PERMIT && !isBorrowed(lease)) {
-            MethodCall.of(invocation).noteNewLock(request.use().title(), lease);
         }
     }
 
@@ -214,7 +214,7 @@ final class LockedCall {
 
     private CompletableFuture<Void> endOfTransaction(Holding holding) {
         CompletableFuture<Void> end = new CompletableFuture<>();
-        if (caller.isJoined() && holding.lease().isPresent()) {
+        if (needsHold() && holding.lease().isPresent()) {
             Transactions.holdUntilEnd(holding.lease().get(), () -> end.complete(null));
         } else {
             end.complete(null);

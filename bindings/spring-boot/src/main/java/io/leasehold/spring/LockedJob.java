@@ -143,4 +143,13 @@ public @interface LockedJob {
 
     /** {@return how long a transaction with <code>db</code> may idle} The default is the TTL, and at least a minute. */
     String maxIdle() default "";
+
+    /**
+     * {@return whether the job is unrelated to its caller's transaction} Set it for an effect outside the
+     * database, which a rollback does not undo. A run with neither this nor {@link #db} is refused in a transaction.
+     */
+    boolean withoutDb() default false;
+
+    /** {@return whether the name and the period are used as they are, although they look like a mistake} */
+    boolean verbatim() default false;
 }

@@ -12,17 +12,18 @@ import java.util.Set;
 import java.util.function.UnaryOperator;
 import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.MergedAnnotation;
+import org.springframework.core.annotation.MergedAnnotations;
 import org.springframework.expression.EvaluationException;
 
 /** A {@link Locked} method whose declaration has been checked. */
 record LockedMethod(String title, LockForm form, Optional<Duration> waitFor, Optional<Duration> ttl, Returns returns,
-        Busy busy, boolean failsOpen, Optional<DatabaseUse> db) {
+        Busy busy, boolean failsOpen, Optional<DatabaseUse> db, boolean isWithoutDb) {
 
     /** What a call does if the lock is not free in time. */
     enum Busy { THROW, SKIP, SKIP_WITH_EMPTY_OPTIONAL }
 
     /** Throws {@link IllegalStateException} if the method would run unlocked, or under another name than was meant. */
-    static LockedMethod of(Method method, Class<?> beanClass, UnaryOperator<String> placeholders, boolean isStrict) {
+    static LockedMethod of(Method method, Class<?> beanClass, UnaryOperator<String> placeholders) {
         String title = Declarations.title(Locked.class, method);
         MergedAnnotation<Locked> found = Declarations.annotations(method).get(Locked.class);
         Locked locked = found.synthesize();
@@ -33,7 +34,12 @@ record LockedMethod(String title, LockForm form, Optional<Duration> waitFor, Opt
             ResolvableType value = returns == Returns.VALUE ? declared : declared.getGeneric(0);
             DeferredWork.refuse(value);
             Optional<Duration> waitFor = Declarations.duration("waitFor", placeholders.apply(locked.waitFor()));
-            LockForm form = LockForm.of(locked, Declarations.source(found, method), placeholders, isStrict);
+            LockForm form = LockForm.of(locked, Declarations.source(found, method), placeholders);
+            if (!locked.verbatim()) {
+                form.name().refuseTemplate(title);
+                form.name().refuseSum(title);
+            }
+            DatabaseUse.refuseBoth(locked.db(), locked.withoutDb());
             if (locked.db() && form.access() != Access.EXCLUSIVE) {
                 throw new IllegalArgumentException("db needs a lock with one holder. Remove read and permits, or db.");
             }
@@ -44,24 +50,29 @@ record LockedMethod(String title, LockForm form, Optional<Duration> waitFor, Opt
                     locked.skipIfBusy() ? Optional.of(waitFor.orElse(Duration.ZERO)) : waitFor,
                     Declarations.ttl(placeholders.apply(locked.ttl())), returns,
                     locked.skipIfBusy() ? skip(returns, value.toClass()) : Busy.THROW, locked.failOpen(),
-                    DatabaseUse.of(locked.db(), placeholders.apply(locked.maxIdle()), method, beanClass));
+                    DatabaseUse.of(title, locked.db(), placeholders.apply(locked.maxIdle()), method, beanClass),
+                    locked.withoutDb());
         } catch (IllegalArgumentException error) {
             throw new IllegalStateException(title + ": " + error.getMessage(), error);
         }
     }
 
-    /** Warns of a scheduled method that has only a lock. */
-    static void warnIfScheduled(Method method, boolean isStrict) {
-        if (!Declarations.schedules(method).isEmpty() && !Declarations.annotations(method).isPresent(LockedJob.class)) {
-            Reports.ofDeclaration(Locked.class, "scheduled-lock", isStrict,
-                    Map.of("function", Declarations.title(Locked.class, method)));
+    /** Refuses a scheduled method that has only a lock, and nothing that would make the other nodes skip it. */
+    static void refuseIfScheduled(Method method) {
+        MergedAnnotations annotations = Declarations.annotations(method);
+        boolean runsOnce = annotations.isPresent(LockedJob.class) || annotations.isPresent(Idempotent.class)
+                || annotations.isPresent(JobMethod.SCHEDULER_LOCK);
+        if (!runsOnce && !Declarations.schedules(method).isEmpty()) {
+            Reports.refuse("scheduled-lock", Map.of("function", Declarations.title(Locked.class, method),
+                    "advice", "if every node should run it, call the @Locked method from a @Scheduled method of"
+                            + " another bean"));
         }
     }
 
     LockRequest request(Object[] arguments, Leasehold client, LeaseholdProperties defaults) {
         Set<String> names = names(arguments);
         LeaseLock lock = form.lock(client, names).ttl(ttl.orElse(defaults.getTtl()));
-        LockUse use = new LockUse(title, form.access(), busy, failsOpen, db);
+        LockUse use = new LockUse(title, form.access(), busy, failsOpen, db, isWithoutDb);
         return new LockRequest(use, names, lock, waitFor.orElse(defaults.getWaitFor()));
     }
 

@@ -14,7 +14,6 @@ import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.annotation.AnnotationUtils;
-import org.springframework.core.env.Environment;
 import org.springframework.scheduling.annotation.ScheduledAnnotationBeanPostProcessor;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
@@ -27,24 +26,22 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
             new Kind(Idempotent.class, IdempotentAdvisor.class));
 
     private final ConfigurableListableBeanFactory beans;
-    private final boolean isStrict;
     private final Map<Class<?>, List<Kind>> checked = new ConcurrentHashMap<>();
-    /** Bean names with their kinds. A prototype is created many times, and gets its warnings once. */
+    /** Bean names with their kinds. A prototype is created many times, and is checked once. */
     private final Set<List<Object>> seen = ConcurrentHashMap.newKeySet();
 
     private record Kind(Class<? extends Annotation> annotation, Class<? extends MethodAdvisor<?>> advisor) {
     }
 
-    LockedValidator(ConfigurableListableBeanFactory beans, Environment environment) {
+    LockedValidator(ConfigurableListableBeanFactory beans) {
         this.beans = beans;
-        isStrict = Reports.isStrict(environment);
     }
 
     @Override
     public Object postProcessBeforeInitialization(Object bean, String name) {
         for (Kind kind : kindsOf(bean)) {
             if (seen.add(Arrays.asList(name, kind))) {
-                warnOfContainerCalls(typeOf(bean), name, kind);
+                refuseContainerCalls(typeOf(bean), name, kind);
             }
         }
         return bean;
@@ -86,20 +83,20 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
         for (Method method : methods) {
             beans.getBean(kind.advisor()).describe(method, type);
             if (kind.annotation() == Locked.class) {
-                LockedMethod.warnIfScheduled(method, isStrict);
+                LockedMethod.refuseIfScheduled(method);
             } else if (kind.annotation() == LockedJob.class) {
                 checkScheduling(Declarations.title(LockedJob.class, method));
             }
         }
-        SelfCalls.warn(type, kind.annotation(), methods, isStrict);
+        SelfCalls.refuse(type, kind.annotation(), methods);
         return !methods.isEmpty();
     }
 
-    private void warnOfContainerCalls(Class<?> type, String name, Kind kind) {
+    private void refuseContainerCalls(Class<?> type, String name, Kind kind) {
         BeanDefinition definition = beans.containsBeanDefinition(name) ? beans.getMergedBeanDefinition(name) : null;
         for (Method method : methodsOf(type, kind)) {
             ContainerCalls.find(kind.annotation(), method, type, definition)
-                    .ifPresent(details -> Reports.ofDeclaration(Locked.class, "work-without-lock", isStrict, details));
+                    .ifPresent(details -> Reports.refuse("work-without-lock", details));
         }
     }
 

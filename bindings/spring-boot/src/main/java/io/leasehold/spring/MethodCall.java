@@ -2,11 +2,11 @@ package io.leasehold.spring;
 
 import io.leasehold.JobRun;
 import io.leasehold.Lease;
-import io.leasehold.Mistakes;
-import io.leasehold.Mistakes.Moment;
 import io.leasehold.SpringJobs;
+import io.leasehold.SpringScope;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Optional;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.aop.ProxyMethodInvocation;
 
@@ -26,6 +26,10 @@ final class MethodCall {
     private NewLease newLease;
     /** The lease of a job or a key without {@code db}, or {@code null}. */
     private Lease unrecorded;
+    /** The leases of the annotations that have {@code withoutDb}. */
+    private final List<Lease> unrelated = new ArrayList<>();
+    /** The new lease of a lock without {@code db}, or {@code null}. No fence would notice that it is broken. */
+    private Lease unfenced;
     private volatile DatabaseAttempt attempt;
     private String undoneReason;
     private volatile List<Holding> holdings = List.of();
@@ -87,11 +91,28 @@ final class MethodCall {
         unrecorded = lease;
     }
 
-    /** Call it before a method runs in its caller's transaction. Without {@code strict}, the job's end warns. */
+    /** Notes a lease that has nothing to do with the caller's transaction. */
+    void noteUnrelated(Lease lease) {
+        unrelated.add(lease);
+    }
+
+    boolean isUnrelated(Lease lease) {
+        return unrelated.contains(lease);
+    }
+
+    void noteUnfenced(Lease lease) {
+        unfenced = lease;
+    }
+
+    Optional<Lease> unfenced() {
+        return Optional.ofNullable(unfenced);
+    }
+
+    /** Call it before a method that has no transaction of its own. */
     void refuseIfDoneBeforeCommit() {
-        if (unrecorded != null && Mistakes.isStrict(unrecorded) && Transactions.isOpen()) {
-            Mistakes.beforePlainWork(() ->
-                    TransactionWarnings.reportDoneBeforeCommit(unrecorded, Moment.BEFORE, TransactionWarnings.place()));
+        if (unrecorded != null) {
+            SpringScope.refuseUnrecordedWork(unrecorded.name(), "for an effect outside the database, set"
+                    + " withoutDb = true in its annotation; for writes to the database, set db = true");
         }
     }
 
@@ -119,7 +140,7 @@ final class MethodCall {
         if (databaseRuns.isEmpty()) {
             return withLoadedObjects(invocation::proceed);
         }
-        DatabaseAttempt current = new DatabaseAttempt(databaseRuns, invocation);
+        DatabaseAttempt current = new DatabaseAttempt(databaseRuns);
         AdviceChain chain = AdviceChain.of(invocation);
         if (!chain.hasInnerAdvice()) {
             return current.runDirectly(() -> withLoadedObjects(invocation::proceed), !chain.hasAdviceInTransaction());
@@ -143,13 +164,14 @@ final class MethodCall {
         if (newLease == null || wasUnderLock != null && !newLease.isLock()) {
             return method.proceed();
         }
+        if (databaseRuns.isEmpty() && CallerTransaction.isOnlyNominal()) {
+            return method.proceed();
+        }
         if (newLease.isLock()) {
             IS_UNDER_LOCK.set(true);
         }
         try (LoadedObjects loaded = loadedObjects()) {
-            Object value = method.proceed();
-            loaded.check();
-            return value;
+            return loaded.checkAfter(method);
         } finally {
             IS_UNDER_LOCK.set(wasUnderLock);
         }
@@ -160,7 +182,7 @@ final class MethodCall {
             return LoadedObjects.watchRowLocks(newLease.title());
         }
         if (databaseRuns.isEmpty()) {
-            return LoadedObjects.watch(newLease.title(), Mistakes.isStrict(newLease.lease()));
+            return LoadedObjects.watch(newLease.title());
         }
         return LoadedObjects.refresh(newLease.title(), newLease.lease());
     }

@@ -52,7 +52,6 @@ final class MethodRoute implements SpringWork.Route {
                 BoundConnection bound = BoundConnection.current(title);
                 look.on(bound.connection());
                 if (bound.status().isNewTransaction()) {
-                    BegunTransactions.noteSafeToRepeat(bound.holder());
                     // A committed read could conflict at SERIALIZABLE, and Spring's rollback would detach entities.
                     bound.connection().rollback();
                 }

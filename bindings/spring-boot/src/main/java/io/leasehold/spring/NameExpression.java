@@ -1,7 +1,5 @@
 package io.leasehold.spring;
 
-import io.leasehold.Mistakes;
-import io.leasehold.Mistakes.Moment;
 import java.lang.reflect.Method;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -11,8 +9,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.core.DefaultParameterNameDiscoverer;
+import org.springframework.core.ResolvableType;
 import org.springframework.expression.EvaluationContext;
 import org.springframework.expression.ParseException;
 import org.springframework.expression.spel.ExpressionState;
@@ -31,7 +29,6 @@ import org.springframework.expression.spel.ast.VariableReference;
 import org.springframework.expression.spel.standard.SpelExpression;
 import org.springframework.expression.spel.standard.SpelExpressionParser;
 import org.springframework.expression.spel.support.SimpleEvaluationContext;
-import org.springframework.util.ClassUtils;
 import org.springframework.util.ObjectUtils;
 
 /** The expression of a {@link Locked} method. It is parsed once, and arguments are only ever its variables. */
@@ -39,21 +36,21 @@ final class NameExpression {
     private static final String SPELLING =
             " Write text in single quotes and arguments with #, as in \"'order:' + #id\".";
     private static final String ELEMENT = "each";
+    private static final String GAP = "\0";
     private static final SpelExpressionParser PARSER = new SpelExpressionParser();
 
     private final SpelExpression expression;
     private final Method method;
-    private final boolean isStrict;
     /** The position of the argument for each variable that the expression uses. */
     private final Map<String, Integer> used = new HashMap<>();
+    private final boolean looksLikeTemplate;
 
     /** Throws {@link IllegalArgumentException} for an expression that no call could evaluate as it was meant. */
-    NameExpression(String text, Method method, boolean isStrict) {
-        this(text, method, isStrict, false);
+    NameExpression(String text, Method method) {
+        this(text, method, false);
     }
 
-    private NameExpression(String text, Method method, boolean isStrict, boolean hasElement) {
-        this.isStrict = isStrict;
+    private NameExpression(String text, Method method, boolean hasElement) {
         this.method = method;
         try {
             expression = PARSER.parseRaw(text);
@@ -76,14 +73,26 @@ final class NameExpression {
         if (hasElement && !used.containsKey(ELEMENT)) {
             throw new IllegalArgumentException("with each, the name must use the element, as in \"'order:' + #each\".");
         }
-        if (used.isEmpty() && variables.keySet().stream().anyMatch(name -> isTemplate(text, name))) {
-            throw new IllegalArgumentException("the name is constant, so all calls would share one lock." + SPELLING);
-        }
+        looksLikeTemplate = used.isEmpty() && variables.keySet().stream().anyMatch(name -> isTemplate(text, name));
     }
 
     /** Returns an expression that also has the variable {@code #each}, for {@link #evaluateEach}. */
-    static NameExpression forEach(String text, Method method, boolean isStrict) {
-        return new NameExpression(text, method, isStrict, true);
+    static NameExpression forEach(String text, Method method) {
+        return new NameExpression(text, method, true);
+    }
+
+    /** Refuses fixed text such as {@code 'order:{id}'}, which was meant to differ between calls. */
+    void refuseTemplate(String title) {
+        if (looksLikeTemplate) {
+            Reports.refuse("constant-name", Map.of("function", title, "name", expression.getExpressionString(),
+                    "advice", "write arguments outside the quotes, as in \"'order:' + #id\""));
+        }
+    }
+
+    /** Refuses a key or a name that adds two numbers, so that 1 and 2 give the same text as 2 and 1. */
+    void refuseSum(String title) {
+        new Sums(this::typeOfVariable).findIn(expression.getAST()).ifPresent(sum -> Reports.refuse("joined-arguments",
+                Map.of("function", title, "sum", sum.toStringAST(), "example", "\"#user + ':' + #order\"")));
     }
 
     String evaluate(Object[] arguments) {
@@ -97,9 +106,14 @@ final class NameExpression {
         return parts;
     }
 
-    /** Returns the expression's fixed text, with a gap for each part that depends on the arguments. */
+    /**
+     * Returns what the expression has besides the names of its arguments. That is its fixed text with a gap for each
+     * other part, or without fixed text, what it reads from the arguments.
+     */
     String shape() {
-        return shape(expression.getAST());
+        String shape = shape(expression.getAST());
+        boolean hasFixedText = !shape.replace(GAP, "").isEmpty();
+        return hasFixedText ? shape : expression.toStringAST().replaceAll("#\\w+", GAP);
     }
 
     /** Returns the distinct names for the elements of another expression's value. */
@@ -124,7 +138,12 @@ final class NameExpression {
         if (node instanceof OpPlus && node.getChildCount() == 2) {
             return shape(node.getChild(0)) + shape(node.getChild(1));
         }
-        return node instanceof Literal literal ? String.valueOf(literal.getLiteralValue().getValue()) : "\0";
+        if (node instanceof Literal literal) {
+            return String.valueOf(literal.getLiteralValue().getValue());
+        }
+        // A part such as 'refund:'.concat(#id) has fixed text of its own.
+        String text = node.toStringAST();
+        return text.contains("'") ? text.replaceAll("#\\w+", GAP) : GAP;
     }
 
     private static void addParts(SpelNode node, ExpressionState state, List<Object> parts) {
@@ -162,31 +181,13 @@ final class NameExpression {
                     NameText.of(node.getChild(index).getValue(state));
                 }
             }
-            if (joinsTwoValues(node) && node.getValue(state) instanceof Number) {
-                warnOfSum(node);
-            }
         }
     }
 
-    /** A sum with a constant, such as {@code #page + 1}, is still different for each argument. */
-    private static boolean joinsTwoValues(SpelNode node) {
-        return node instanceof OpPlus && node.getChildCount() == 2
-                && !(node.getChild(0) instanceof Literal) && !(node.getChild(1) instanceof Literal);
-    }
-
-    private boolean isNumericParameter(SpelNode node) {
-        Integer index = node instanceof VariableReference ? used.get(node.toStringAST().substring(1)) : null;
-        return index != null && index < method.getParameterCount()
-                && ClassUtils.isAssignable(Number.class,
-                        ClassUtils.resolvePrimitiveIfNecessary(method.getParameterTypes()[index]));
-    }
-
-    private void warnOfSum(SpelNode sum) {
-        String function = ClassUtils.getQualifiedMethodName(method);
-        Map<String, String> details =
-                Map.of("function", function, "sum", sum.toStringAST(), "example", "\"#user + ':' + #order\"");
-        Mistakes.report("joined-arguments", Moment.BEFORE, isStrict, function, details)
-                .ifPresent(LogFactory.getLog(Locked.class)::warn);
+    private ResolvableType typeOfVariable(String name) {
+        int index = used.get(name);
+        return index < method.getParameterCount()
+                ? ResolvableType.forMethodParameter(method, index) : ResolvableType.NONE;
     }
 
     private static boolean isTemplate(String text, String variable) {
@@ -211,9 +212,6 @@ final class NameExpression {
         }
         for (int index = 0; index < node.getChildCount(); index++) {
             check(node.getChild(index), node instanceof CompoundExpression && index > 0, variables, hasNames);
-        }
-        if (joinsTwoValues(node) && isNumericParameter(node.getChild(0)) && isNumericParameter(node.getChild(1))) {
-            warnOfSum(node);
         }
     }
 }

@@ -1,6 +1,5 @@
 package io.leasehold.spring;
 
-import io.leasehold.Mistakes.Moment;
 import java.lang.reflect.Field;
 import java.lang.reflect.Method;
 import java.util.Map;
@@ -33,13 +32,12 @@ final class Reflected {
         return ReflectionUtils.getField(field, target);
     }
 
-    /** Like {@link #field}, for a field that a check relies on and that is never {@code null}. It warns otherwise. */
+    /** Like {@link #field}, for a field that a check relies on and that is never {@code null}. It throws otherwise. */
     Object fieldOfSpring(String name) {
         Object value = field(name);
         if (value == null) {
             String hook = "field " + name + " in " + target.getClass().getName();
-            Reports.ofTransaction(
-                    "missing-hook", Moment.AFTER, false, hook, Map.of("framework", "Spring", "hook", hook));
+            Reports.refuse("missing-hook", Map.of("framework", "Spring", "hook", hook));
         }
         return value;
     }

@@ -8,7 +8,7 @@ import org.apache.commons.logging.LogFactory;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.core.env.Environment;
 
-/** Logs the mistakes that the starter finds, or throws them under {@code strict}. */
+/** Reports the mistakes that the starter finds. The engine's catalogue says which are refused, and which are logged. */
 final class Reports {
     private static final Log TRANSACTIONS = LogFactory.getLog("io.leasehold.spring.transactions");
 
@@ -20,19 +20,23 @@ final class Reports {
         return Binder.get(environment).bind("leasehold.strict", Boolean.class).orElseGet(Mistakes::isStrictByDefault);
     }
 
-    /** Reports a mistake in a declaration or a setting, to the logger of {@code topic}. */
+    /** Throws for a mistake that the catalogue refuses, and that has done no harm yet. */
+    static void refuse(String mistake, Map<String, String> details) {
+        Mistakes.report(mistake, Moment.BEFORE, false, null, details);
+    }
+
+    /** Logs a warning about a declaration to the logger of {@code topic}, or throws it under {@code strict}. */
     static void ofDeclaration(Class<?> topic, String mistake, boolean isStrict, Map<String, String> details) {
         Mistakes.report(mistake, Moment.BEFORE, isStrict, null, details).ifPresent(LogFactory.getLog(topic)::warn);
     }
 
-    /** Reports a mistake in the use of a transaction. Each place gets one warning. */
-    static void ofTransaction(
-            String mistake, Moment moment, boolean isStrict, String place, Map<String, String> details) {
-        Mistakes.report(mistake, moment, isStrict, place, details).ifPresent(TRANSACTIONS::warn);
+    /** Refuses a use of a transaction. If it is too late for that, each place is logged once. */
+    static void ofTransaction(String mistake, Moment moment, String place, Map<String, String> details) {
+        Mistakes.report(mistake, moment, false, place, details).ifPresent(TRANSACTIONS::warn);
     }
 
-    /** Like {@link #ofTransaction}, inside work with {@code db}, which has its own client's setting. */
+    /** Like {@link #ofTransaction}, inside work with {@code db}, which then cannot commit. */
     static void inWork(String mistake, String place, Map<String, String> details) {
-        ofTransaction(mistake, Moment.DURING, false, place, details);
+        ofTransaction(mistake, Moment.DURING, place, details);
     }
 }

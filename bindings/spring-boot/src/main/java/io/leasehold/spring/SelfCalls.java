@@ -4,13 +4,20 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.lang.annotation.Annotation;
 import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.HashSet;
+import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
+import java.util.regex.MatchResult;
+import java.util.regex.Pattern;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.asm.ClassReader;
@@ -24,29 +31,31 @@ import org.springframework.core.BridgeMethodResolver;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
-/** Warns of a class or supertype that calls an annotated method through {@code this}, which bypasses the proxy. */
+/**
+ * Refuses a class or supertype that calls an annotated method through {@code this}, which bypasses the proxy. It lets a
+ * call pass if that may have another target, may never happen, or may run under the same lock.
+ */
 final class SelfCalls extends ClassVisitor {
     private static final Log LOG = LogFactory.getLog(Locked.class);
+    private static final Pattern QUOTED = Pattern.compile("'[^']*'");
+    private static final Set<String> LOCKING_TYPES = Set.of("io/leasehold/LeaseLock", "io/leasehold/Job",
+            "io/leasehold/IdempotentCall", "io/leasehold/ReentrantLeaseLock", "io/leasehold/spring/LeaseholdTemplate");
 
     private final Class<?> type;
-    private final String annotationName;
     private final String internalName;
-    private final boolean isStrict;
-    /** The expression of each locked method, by its name and descriptor. */
+    /** The fixed text in the name of each locked method, by its name and descriptor. */
     private final Map<String, String> locked;
+    /** The methods of the type, by their names and descriptors. */
+    private final Map<String, Caller> callers = new LinkedHashMap<>();
 
-    private SelfCalls(
-            Class<?> type, Class<? extends Annotation> annotation, Map<String, String> locked, boolean isStrict) {
+    private SelfCalls(Class<?> type, Map<String, String> locked) {
         super(SpringAsmInfo.ASM_VERSION);
         this.type = type;
         this.locked = locked;
-        this.isStrict = isStrict;
-        annotationName = annotation.getSimpleName();
         internalName = Type.getInternalName(type);
     }
 
-    static void warn(
-            Class<?> beanClass, Class<? extends Annotation> annotation, List<Method> lockedMethods, boolean isStrict) {
+    static void refuse(Class<?> beanClass, Class<? extends Annotation> annotation, List<Method> lockedMethods) {
         if (lockedMethods.isEmpty()) {
             return;
         }
@@ -55,20 +64,59 @@ final class SelfCalls extends ClassVisitor {
         ReflectionUtils.doWithMethods(beanClass, method -> {
             Method bridged = BridgeMethodResolver.findBridgedMethod(method);
             if (lockedMethods.contains(bridged)) {
-                locked.putIfAbsent(method.getName() + Type.getMethodDescriptor(method),
-                        Declarations.annotations(bridged).get(annotation).getString("value"));
+                String name = Declarations.annotations(bridged).get(annotation).getString("value");
+                locked.putIfAbsent(signature(method), annotation == LockedJob.class ? name : fixedText(name));
             }
         });
         Set<Class<?>> types = new LinkedHashSet<>();
         addWithSupertypes(beanClass, types);
+        Set<String> overridden = new HashSet<>();
         for (Class<?> type : types) {
-            try (InputStream file = type.getResourceAsStream(ClassUtils.getClassFileName(type))) {
-                SelfCalls visitor = new SelfCalls(type, annotation, locked, isStrict);
-                new ClassReader(file).accept(visitor, ClassReader.SKIP_DEBUG);
-            } catch (IOException | IllegalArgumentException unreadable) {
-                LOG.debug("cannot look for calls through `this` in " + type.getName(), unreadable);
-            }
+            SelfCalls calls = new SelfCalls(type, locked);
+            calls.read();
+            calls.refuseUnlocked(annotation, overridden);
+            Stream.of(type.getDeclaredMethods()).filter(method -> !method.isBridge() && !isAbstract(method))
+                    .map(SelfCalls::signature).forEach(overridden::add);
         }
+    }
+
+    private void read() {
+        try (InputStream file = type.getResourceAsStream(ClassUtils.getClassFileName(type))) {
+            new ClassReader(file).accept(this, ClassReader.SKIP_DEBUG);
+        } catch (IOException | IllegalArgumentException unreadable) {
+            LOG.debug("cannot look for calls through `this` in " + type.getName(), unreadable);
+        }
+    }
+
+    /** A private method or a lambda runs under the lock of the method that calls it. */
+    private void refuseUnlocked(Class<? extends Annotation> annotation, Set<String> overridden) {
+        callers.forEach((signature, caller) -> {
+            if (!caller.isPrivate && !overridden.contains(signature)) {
+                caller.findUnlocked(locked.get(signature), new HashSet<>()).ifPresent(method ->
+                        Reports.refuse("work-without-lock", Map.of(
+                                "function", "the @" + annotation.getSimpleName() + " method " + nameOf(method),
+                                "cause", type.getName() + "." + nameOf(signature) + " calls it through `this`",
+                                "advice", "move that method to another bean; if this call needs no lock, let both"
+                                        + " call a method without the annotation")));
+            }
+        });
+    }
+
+    /** Two methods may read the same name from different arguments, such as an order and its id. */
+    private static String fixedText(String expression) {
+        return QUOTED.matcher(expression).results().map(MatchResult::group).collect(Collectors.joining());
+    }
+
+    private static String signature(Method method) {
+        return method.getName() + Type.getMethodDescriptor(method);
+    }
+
+    private static String nameOf(String signature) {
+        return signature.substring(0, signature.indexOf('('));
+    }
+
+    private static boolean isAbstract(Method method) {
+        return Modifier.isAbstract(method.getModifiers());
     }
 
     private static void addWithSupertypes(Class<?> type, Set<Class<?>> types) {
@@ -80,20 +128,24 @@ final class SelfCalls extends ClassVisitor {
 
     @Override
     public MethodVisitor visitMethod(int access, String name, String descriptor, String signature, String[] thrown) {
-        return (access & (Opcodes.ACC_BRIDGE | Opcodes.ACC_STATIC)) == 0 ? new Caller(name, descriptor) : null;
+        if ((access & (Opcodes.ACC_BRIDGE | Opcodes.ACC_STATIC)) != 0) {
+            return null;
+        }
+        Caller caller = new Caller((access & Opcodes.ACC_PRIVATE) != 0, descriptor);
+        callers.put(name + descriptor, caller);
+        return caller;
     }
 
     /** A method can only be calling {@code this} if it gets no other value of its class from anywhere. */
     private final class Caller extends MethodVisitor {
-        private final String name;
-        private final String ownLock;
-        private final Set<String> called = new HashSet<>();
+        private final boolean isPrivate;
+        private final Set<String> called = new LinkedHashSet<>();
         private boolean hasOtherInstance;
+        private boolean takesLock;
 
-        Caller(String name, String descriptor) {
+        Caller(boolean isPrivate, String descriptor) {
             super(SpringAsmInfo.ASM_VERSION);
-            this.name = name;
-            ownLock = locked.get(name + descriptor);
+            this.isPrivate = isPrivate;
             receives(descriptor);
         }
 
@@ -110,6 +162,7 @@ final class SelfCalls extends ClassVisitor {
         @Override
         public void visitMethodInsn(int opcode, String owner, String method, String descriptor, boolean isInterface) {
             receives(descriptor.substring(descriptor.indexOf(')')));
+            takesLock |= LOCKING_TYPES.contains(owner);
             // A call through `super` names the superclass.
             calls(opcode == Opcodes.INVOKESPECIAL ? internalName : owner, method, descriptor);
         }
@@ -118,20 +171,24 @@ final class SelfCalls extends ClassVisitor {
         public void visitInvokeDynamicInsn(String method, String descriptor, Handle bootstrap, Object... arguments) {
             // A method reference that captures no instance, such as Orders::ship, gets one later.
             for (Object argument : arguments) {
-                if (argument instanceof Handle target && descriptor.startsWith("(L")) {
-                    calls(target.getOwner(), target.getName(), target.getDesc());
+                if (argument instanceof Handle target && descriptor.startsWith("(L" + internalName + ";")) {
+                    calls(internalName, target.getName(), target.getDesc());
                 }
             }
         }
 
-        @Override
-        public void visitEnd() {
-            if (!hasOtherInstance) {
-                called.forEach(method -> Reports.ofDeclaration(Locked.class, "work-without-lock", isStrict, Map.of(
-                        "function", "the @" + annotationName + " method " + method,
-                        "cause", type.getName() + "." + name + " calls it through `this`",
-                        "advice", "move that method to another bean")));
+        /** Returns a method that this one reaches, and whose lock is not {@code held}, which may be {@code null}. */
+        Optional<String> findUnlocked(String held, Set<Caller> visited) {
+            if (hasOtherInstance || takesLock || !visited.add(this)) {
+                return Optional.empty();
             }
+            for (String method : called) {
+                if (locked.containsKey(method) && !locked.get(method).equals(held)) {
+                    return Optional.of(method);
+                }
+            }
+            return called.stream().map(callers::get).filter(next -> next != null && next.isPrivate)
+                    .flatMap(next -> next.findUnlocked(held, visited).stream()).findFirst();
         }
 
         private void receives(String descriptor) {
@@ -139,9 +196,8 @@ final class SelfCalls extends ClassVisitor {
         }
 
         private void calls(String owner, String method, String descriptor) {
-            String lock = locked.get(method + descriptor);
-            if (owner.equals(internalName) && lock != null && !lock.equals(ownLock)) {
-                called.add(method);
+            if (owner.equals(internalName)) {
+                called.add(method + descriptor);
             }
         }
     }

@@ -2,7 +2,6 @@ package io.leasehold.spring;
 
 import io.leasehold.FenceObserver;
 import io.leasehold.Lease;
-import io.leasehold.Mistakes;
 import io.leasehold.SpringWork;
 import java.sql.Connection;
 import java.util.Optional;
@@ -26,7 +25,7 @@ public final class TransactionFences implements FenceObserver {
             return Optional.empty();
         }
         if (LoadedObjects.arePossible()) {
-            watchLoadedObjects(lease.filter(Mistakes::isStrict).isPresent());
+            watchLoadedObjects();
         }
         lease.ifPresent(held -> {
             Transactions.checkBeforeCommit(held, true);
@@ -36,13 +35,13 @@ public final class TransactionFences implements FenceObserver {
     }
 
     /** Each fence takes over from the one before, so that a batch keeps only one copy of its entities. */
-    private static void watchLoadedObjects(boolean isStrict) {
+    private static void watchLoadedObjects() {
         Runnable earlier = END_WATCH.get();
         if (earlier != null) {
             earlier.run();
         }
         AtomicReference<LoadedObjects> watched =
-                new AtomicReference<>(LoadedObjects.watch("the fence at " + TransactionWarnings.place(), isStrict));
+                new AtomicReference<>(LoadedObjects.watch("the fence at " + Callers.place()));
         Runnable end = () -> {
             try (LoadedObjects loaded = watched.getAndSet(null)) {
                 if (loaded != null) {

@@ -1,9 +1,7 @@
 package io.leasehold.spring;
 
-import io.leasehold.SpringScope;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Map;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
@@ -36,9 +34,7 @@ final class TransactionWatch implements BeanPostProcessor {
             if (joined != null) {
                 joined.verify();
             }
-            if (SpringScope.isInsideWork() && !status.isReadOnly() && (begun == null || !begun.isSafeToRepeat())) {
-                warnOfSeparateCommit();
-            }
+            LoadedObjects.checkBeforeInnerCommit();
         }
 
         @Override
@@ -55,12 +51,6 @@ final class TransactionWatch implements BeanPostProcessor {
             if (transaction instanceof DefaultTransactionStatus status) {
                 BegunTransactions.remove(status);
             }
-        }
-
-        private static void warnOfSeparateCommit() {
-            String place = TransactionWarnings.place();
-            Reports.inWork("separate-commit", place,
-                    Map.of("at", place, "advice", "mark the other as readOnly if it only reads"));
         }
     }
 

@@ -2,6 +2,7 @@ package io.leasehold.spring;
 
 import io.leasehold.Lease;
 import io.leasehold.LeaseLostException;
+import io.leasehold.SpringLocks;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
@@ -36,8 +37,9 @@ final class Transactions {
                 && !TransactionSynchronizationManager.isCurrentTransactionReadOnly();
     }
 
-    /** Leaves the release to the end of this thread's open transaction. The engine keeps the locks of {@code db}. */
+    /** Leaves the release of a lease that the core does not keep to the end of this thread's open transaction. */
     static void holdUntilEnd(Lease lease, Runnable release) {
+        confirmBeforeCommit(lease);
         Hold.register(lease, false, release);
     }
 
@@ -65,6 +67,18 @@ final class Transactions {
         if (isOpen()) {
             Hold.register(lease, isCallers, () -> { });
         }
+    }
+
+    /** Makes this thread's transaction, if it has one, roll back if the store says that the lease was broken. */
+    static void confirmBeforeCommit(Lease lease) {
+        aroundCommit(() -> SpringLocks.confirm(lease), () -> { });
+    }
+
+    /** Makes the commit of this thread's transaction, if it has one, throw and roll back. */
+    static void forbidCommit(RuntimeException refusal) {
+        aroundCommit(() -> {
+            throw refusal;
+        }, () -> { });
     }
 
     /** Calls back around the commit of this thread's transaction, if it has one. An exception before it rolls back. */

@@ -8,6 +8,7 @@ import java.util.WeakHashMap;
 import org.apache.commons.logging.LogFactory;
 import org.hibernate.engine.spi.CollectionEntry;
 import org.hibernate.engine.spi.SessionFactoryImplementor;
+import org.hibernate.event.service.spi.EventListenerGroup;
 import org.hibernate.event.spi.EventType;
 import org.hibernate.event.spi.InitializeCollectionEvent;
 import org.hibernate.event.spi.InitializeCollectionEventListener;
@@ -20,22 +21,33 @@ import org.springframework.beans.factory.ListableBeanFactory;
 final class WholeCollections implements InitializeCollectionEventListener {
     private static final Set<CollectionEntry> KNOWN =
             Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
+    private static final Set<EventListenerGroup<?>> WATCHED =
+            Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
 
     private WholeCollections() {
     }
 
-    static void watch(ListableBeanFactory beans) {
+    /** Call it at the start of an application that declares a lock with {@code db}. No other pays for the listener. */
+    static void watchAll(ListableBeanFactory beans) {
         for (EntityManagerFactory factory : beans.getBeansOfType(EntityManagerFactory.class, false, false).values()) {
             try {
                 SessionFactoryImplementor hibernate = factory.unwrap(SessionFactoryImplementor.class);
                 // A test's mock unwraps to null.
                 if (hibernate != null) {
-                    hibernate.getEventEngine().getListenerRegistry().getEventListenerGroup(EventType.INIT_COLLECTION)
-                            .appendListener(new WholeCollections());
+                    watch(hibernate);
                 }
-            } catch (PersistenceException otherProviderOrWatched) {
-                LogFactory.getLog(WholeCollections.class).debug("adding no listener", otherProviderOrWatched);
+            } catch (PersistenceException otherProvider) {
+                LogFactory.getLog(WholeCollections.class).debug("adding no listener", otherProvider);
             }
+        }
+    }
+
+    /** Starts to listen, unless it does already. */
+    static void watch(SessionFactoryImplementor factory) {
+        EventListenerGroup<InitializeCollectionEventListener> listeners =
+                factory.getEventEngine().getListenerRegistry().getEventListenerGroup(EventType.INIT_COLLECTION);
+        if (WATCHED.add(listeners)) {
+            listeners.appendListener(new WholeCollections());
         }
     }
 

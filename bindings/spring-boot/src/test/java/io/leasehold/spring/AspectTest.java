@@ -25,7 +25,6 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
-import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
@@ -200,15 +199,21 @@ class AspectTest extends WithLedger {
     }
 
     @Test
-    void oneTableForTwoSchemasIsReportedUnlessTheKeysNameThem() throws Exception {
+    void aTenantNeverGetsTheResultOfAnotherFromASharedTable() throws Exception {
         try (Ledger first = new Ledger("postgres"); Ledger second = new Ledger("postgres")) {
             first.execute("DROP TABLE leasehold_done, leasehold_fence");
             second.execute("DROP TABLE leasehold_done, leasehold_fence");
-            withBank("postgres", true, () -> {
+            withBank("postgres", () -> {
                 payInSchemaOf(first, schemaOf(first) + ":1");
                 payInSchemaOf(second, schemaOf(second) + ":1");
                 payInSchemaOf(first, "1");
-                assertThatThrownBy(() -> payInSchemaOf(second, "1")).hasMessageContaining("LH0507");
+                application(Jdbc.class, Bank.class).withAllowCircularReferences(true)
+                        .withBean(DataSource.class, () -> pool, bean -> bean.setDestroyMethodName("")).run(node -> {
+                            bank = node.getBean(Bank.class);
+                            assertThatThrownBy(() -> payInSchemaOf(second, "1")).hasMessageContaining("LH0507");
+                            payInSchemaOf(first, "1");
+                        });
+                assertThat(first.effects()).isEqualTo(2);
                 assertThat(second.effects()).isEqualTo(1);
             });
         }
@@ -244,7 +249,7 @@ class AspectTest extends WithLedger {
 
     /** The tests' user has only one database with tables. */
     @Test
-    void aDatabaseWithoutTablesKeepsItsKeysInTheDefaultOne(CapturedOutput output) throws Exception {
+    void aDatabaseWithoutTablesKeepsItsKeysInTheDefaultOne() throws Exception {
         withBank("mysql", () -> {
             String old = bank.payAs("1", this::book);
             advice.wrapper = call -> {
@@ -260,9 +265,7 @@ class AspectTest extends WithLedger {
             assertThat(bank.payAs("1", () -> "again")).isEqualTo(old);
             bank.payAs("information_schema:2", () -> "paid");
             assertThat(bank.payAs("information_schema:2", () -> "again")).isEqualTo("paid");
-            assertThat(output).doesNotContain("LH0570");
-            assertThat(bank.payAs("3", () -> "paid")).isEqualTo("paid");
-            assertThat(output).contains("LH0570");
+            assertThatThrownBy(() -> bank.payAs("3", () -> "paid")).hasMessageContaining("LH0570");
         });
     }
 
@@ -308,9 +311,9 @@ class AspectTest extends WithLedger {
     }
 
     @Test
-    void aDatabaseThatTheMethodChoosesIsReported(CapturedOutput output) throws Exception {
+    void aDatabaseThatTheMethodChoosesIsRefused() throws Exception {
         try (Ledger first = new Ledger("postgres"); Ledger second = new Ledger("postgres")) {
-            withRouting(first, second, true, () -> {
+            withRouting(first, second, false, () -> {
                 assertThatThrownBy(() -> bank.pay(1, () -> as("b", this::book)))
                         .isInstanceOf(ConfigException.class).hasMessageContaining("LH0570");
                 assertThat(first.effects() + second.effects()).isZero();
@@ -320,8 +323,6 @@ class AspectTest extends WithLedger {
                 bank.pay(3, () -> book() + as("b", this::book));
                 assertThat(first.effects()).isEqualTo(3);
             });
-            withRouting(first, second, false, () -> bank.pay(4, () -> as("b", this::book)));
-            assertThat(output).contains("LH0570");
         }
     }
 

@@ -4,7 +4,6 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import com.zaxxer.hikari.HikariDataSource;
-import io.leasehold.ConfigException;
 import io.leasehold.Leasehold;
 import io.leasehold.StoreException;
 import io.leasehold.support.Await;
@@ -12,42 +11,53 @@ import io.leasehold.support.Ledger;
 import io.leasehold.support.Warnings;
 import java.io.FileNotFoundException;
 import java.io.IOException;
+import java.lang.reflect.Method;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.SQLTransientConnectionException;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
-import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.test.system.CapturedOutput;
-import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.transaction.PlatformTransactionManager;
-import org.springframework.transaction.annotation.EnableTransactionManagement;
 import org.springframework.transaction.annotation.Isolation;
 import org.springframework.transaction.annotation.Propagation;
-import org.springframework.transaction.annotation.RollbackOn;
 import org.springframework.transaction.annotation.Transactional;
+import org.springframework.util.ReflectionUtils;
 
 /** The attributes of {@code @Transactional} and the limits of its pool mean with {@code db} what they do without. */
 class AttributesTest extends WithLedger {
     private Bank bank;
     private JdbcTemplate jdbc;
 
-    @EnableTransactionManagement(rollbackOn = RollbackOn.ALL_EXCEPTIONS)
-    static class AlwaysRollingBack {
-        @Bean
-        PlatformTransactionManager transactionManager(DataSource source) {
-            return new JdbcTransactionManager(source);
-        }
+    abstract static class Lenient {
+        @Transactional(noRollbackFor = IllegalStateException.class)
+        @Locked(value = "'a'", db = true)
+        abstract void unchecked();
+
+        @Transactional(noRollbackForClassName = "IllegalState")
+        @Locked(value = "'a'", db = true)
+        abstract void byPattern();
+
+        @Transactional(rollbackFor = IOException.class, noRollbackFor = FileNotFoundException.class)
+        @Locked(value = "'a'", db = true)
+        abstract void partly() throws IOException;
+
+        @Transactional(noRollbackFor = IOException.class)
+        @Locked(value = "'a'", db = true)
+        abstract void bySupertype() throws FileNotFoundException;
+
+        @jakarta.transaction.Transactional(dontRollbackOn = IllegalStateException.class)
+        @Locked(value = "'a'", db = true)
+        abstract void ofJakarta();
     }
 
     static class Bank {
@@ -57,23 +67,6 @@ class AttributesTest extends WithLedger {
         @Idempotent(value = "'checked'", db = true)
         public String checked(Callable<String> work) throws Exception {
             return work.call();
-        }
-
-        @Transactional(noRollbackFor = IllegalStateException.class)
-        @Locked(value = "'lenient'", db = true)
-        public String lenient(Supplier<String> work) {
-            return work.get();
-        }
-
-        @Transactional(noRollbackForClassName = "IllegalState")
-        @Locked(value = "'pattern'", db = true)
-        public void lenientByPattern(Runnable work) {
-            work.run();
-        }
-
-        @Transactional(rollbackFor = IOException.class, noRollbackFor = FileNotFoundException.class)
-        @Idempotent(value = "'partly'", db = true)
-        public void partly() throws IOException {
         }
 
         @Transactional(rollbackFor = IOException.class, noRollbackFor = InterruptedException.class)
@@ -117,15 +110,10 @@ class AttributesTest extends WithLedger {
         public void locked(String name, Runnable work) {
             work.run();
         }
-
-        @Locked("#name")
-        public void plain(String name, Runnable work) {
-            work.run();
-        }
     }
 
-    private void withBank(String kind, Class<?> transactions, boolean isStrict, Check check) throws Exception {
-        run(kind, application(transactions, Bank.class).withPropertyValues("leasehold.strict=" + isStrict), () -> {
+    private void withBank(String kind, boolean isStrict, Check check) throws Exception {
+        run(kind, application(Jdbc.class, Bank.class).withPropertyValues("leasehold.strict=" + isStrict), () -> {
             bank = context.getBean(Bank.class);
             jdbc = new JdbcTemplate(pool);
             check.run();
@@ -141,35 +129,28 @@ class AttributesTest extends WithLedger {
     }
 
     @Test
-    void aDeclarationThatWouldCommitRollsBackWithAWarning(CapturedOutput output) throws Exception {
-        withBank("postgres", Jdbc.class, false, () -> {
-            assertThatThrownBy(() -> bank.lenient(this::insertAndFail)).isInstanceOf(IllegalStateException.class);
-            assertThatThrownBy(() -> bank.lenientByPattern(this::insertAndFail)).hasMessage("inserted 1");
+    void aCheckedExceptionRollsBackWithoutAnyRule(CapturedOutput output) throws Exception {
+        withBank("postgres", true, () -> {
             assertThatThrownBy(() -> bank.checked(() -> {
                 throw new IOException(insert());
             })).isInstanceOf(IOException.class);
             assertThat(ledger.effects()).isZero();
-        });
-        assertThat(output.getAll().lines().filter(line -> line.contains("LH0569"))).hasSize(3);
-    }
-
-    @Test
-    void strictRefusesOnlySuchADeclaration() throws Exception {
-        withBank("postgres", Jdbc.class, true, () -> {
-            List<String> ran = new ArrayList<>();
-            assertThatThrownBy(() -> bank.lenient(() -> "" + ran.add("lenient"))).hasMessageContaining("LH0569");
-            assertThatThrownBy(() -> bank.checked(() -> "" + ran.add("checked"))).hasMessageContaining("LH0569");
-            assertThatThrownBy(() -> bank.lenientByPattern(() -> ran.add("pattern"))).hasMessageContaining("LH0569");
-            assertThatThrownBy(bank::partly).isInstanceOf(ConfigException.class).hasMessageContaining("FileNotFound");
-            assertThat(ran).isEmpty();
             bank.covered();
         });
-        withBank("postgres", AlwaysRollingBack.class, true, () -> assertThat(bank.checked(this::insert)).isNotNull());
+        assertThat(output).doesNotContain("LH0569");
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"unchecked", "byPattern", "partly", "bySupertype", "ofJakarta"})
+    void aRuleThatAsksForACommitIsRefused(String name) {
+        Method method = ReflectionUtils.findMethod(Lenient.class, name);
+        assertThatThrownBy(() -> LockedMethod.of(method, Lenient.class, text -> text))
+                .hasMessageContainingAll("LH0569", "Lenient." + name, "remove noRollbackFor");
     }
 
     @Test
     void theOtherAttributesApply() throws Exception {
-        withBank("postgres", Jdbc.class, true, () -> {
+        withBank("postgres", true, () -> {
             assertThatThrownBy(() -> bank.limited(() -> {
                 insert();
                 return jdbc.queryForObject("SELECT pg_sleep(30)", String.class);
@@ -199,7 +180,7 @@ class AttributesTest extends WithLedger {
 
     @Test
     void callsThatExhaustThePoolEndByItsTimeout() throws Exception {
-        withBank("postgres", Jdbc.class, true, () -> {
+        withBank("postgres", true, () -> {
             ((HikariDataSource) pool).getHikariConfigMXBean().setConnectionTimeout(250);
             inTransaction(true, this::insert);
             assertThatThrownBy(() -> bank.locked("a", () -> {
@@ -219,7 +200,7 @@ class AttributesTest extends WithLedger {
     void theIdleLimitIsReportedWhenItEndsTheCallersTransaction(boolean goesOn) throws Exception {
         int payment = goesOn ? 71 : 72;
         Warnings warnings = new Warnings("pay:" + payment);
-        withBank("postgres", Jdbc.class, false, () -> {
+        withBank("postgres", false, () -> {
             JdbcTemplate observer = new JdbcTemplate(ledger.source());
             assertThatThrownBy(() -> inTransaction(true, () -> {
                 long session = jdbc.queryForObject("SELECT pg_backend_pid()", Long.class);
@@ -237,7 +218,7 @@ class AttributesTest extends WithLedger {
 
     @Test
     void anInnerLockLeavesTheIdleLimitOfItsWork() throws Exception {
-        withBank("postgres", Jdbc.class, true, () -> {
+        withBank("postgres", true, () -> {
             Leasehold own = context.getBean(Leasehold.class);
             String limit = "SHOW idle_in_transaction_session_timeout";
             new LeaseholdTemplate(context.getBean(PlatformTransactionManager.class)).maxIdle(Duration.ofMinutes(10))
@@ -253,14 +234,14 @@ class AttributesTest extends WithLedger {
     @ParameterizedTest
     @ValueSource(strings = {"mysql", "mariadb"})
     void aFenceDoesNotStartTheSnapshot(String kind) throws Exception {
-        withBank(kind, Jdbc.class, false, () -> {
+        withBank(kind, false, () -> {
             insert();
             Runnable increment = () -> jdbc.update(
                     "UPDATE effects SET n = ?", jdbc.queryForObject("SELECT max(n) FROM effects", Long.class) + 1);
             Runnable inAnotherCaller = () -> CompletableFuture.runAsync(() -> bank.locked("b", increment)).join();
             Bank.jobWork = () -> {
                 inAnotherCaller.run();
-                bank.plain("b", increment);
+                bank.locked("b", increment);
             };
             bank.job();
             bank.locked("a", () -> {

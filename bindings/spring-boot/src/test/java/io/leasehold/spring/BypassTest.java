@@ -2,20 +2,29 @@ package io.leasehold.spring;
 
 import static org.assertj.core.api.Assertions.assertThat;
 
+import io.leasehold.Lease;
+import io.leasehold.Leasehold;
 import jakarta.annotation.PostConstruct;
 import jakarta.annotation.PreDestroy;
+import java.lang.reflect.Method;
+import java.util.List;
+import java.util.Optional;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.beans.factory.BeanNameAware;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.beans.factory.InitializingBean;
+import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.event.ContextClosedEvent;
 import org.springframework.context.event.ContextRefreshedEvent;
 import org.springframework.context.event.EventListener;
 import org.springframework.scheduling.annotation.Scheduled;
+import org.springframework.util.ReflectionUtils;
 
-/** Calls by Spring or by a supertype that bypass the proxy are reported at the start. */
+/** Calls by Spring or by a supertype that bypass the proxy fail the start. */
 class BypassTest extends WithContext {
     static class Callbacks implements InitializingBean, DisposableBean, BeanNameAware {
         @PostConstruct
@@ -70,7 +79,7 @@ class BypassTest extends WithContext {
     }
 
     static class Factory {
-        @Bean(initMethod = "open")
+        @Bean
         Named named() {
             return new Named();
         }
@@ -90,30 +99,79 @@ class BypassTest extends WithContext {
         public void run(T item) {
             handle(item);
         }
-
-        @Locked("'x'")
-        public void inherited() {
-        }
     }
 
-    static class Importer extends Template<String> implements Task {
+    static class Importer extends Template<String> {
         @Override
         @Locked("'x:' + #item")
         void handle(String item) {
         }
+    }
 
+    static class Stepper implements Task {
         @Override
         @Idempotent("'x'")
         public void step() {
         }
+    }
 
+    static class Orders {
+        @Locked("'order:' + #id")
+        public void ship(long id) {
+        }
+    }
+
+    static class ThroughSuper extends Orders {
+        public void all() {
+            super.ship(1);
+        }
+    }
+
+    static class ByReference extends Orders {
+        public void all(List<Long> ids) {
+            ids.forEach(this::ship);
+        }
+    }
+
+    static class InLambda extends Orders {
+        @Locked("'batch'")
+        public void all(List<Long> ids) {
+            ids.forEach(id -> ship(id + 1));
+        }
+    }
+
+    static class Correct extends Orders implements Task {
         @Override
-        public void inherited() {
-            super.inherited();
+        public void ship(long id) {
+            super.ship(id);
         }
 
-        public void throughSuper() {
-            super.inherited();
+        @Locked("'order:' + #ids[0]")
+        public void underTheSameLock(List<Long> ids) {
+            ids.stream().limit(1).forEach(id -> helper(id));
+        }
+
+        public void throughTheProxy(ObjectProvider<Correct> self) {
+            self.getObject().ship(1);
+        }
+
+        public void underItsOwnLock(Leasehold client) throws InterruptedException {
+            try (Lease lease = client.lock("order:1").acquire()) {
+                ship(lease.token());
+            }
+        }
+
+        @Override
+        @Locked("'step'")
+        public void step() {
+        }
+
+        @Override
+        public void twice() {
+        }
+
+        private void helper(long id) {
+            ship(id);
         }
     }
 
@@ -125,25 +183,36 @@ class BypassTest extends WithContext {
         }
     }
 
-    @Test
-    void aLifecycleCallbackIsReported(CapturedOutput output) {
-        assertThat(failureOf(application(Callbacks.class, Factory.class))).isEmpty();
-        String cause = " runs without its lock, because Spring calls it to ";
-        for (String method : "migrate seed refresh afterPropertiesSet setBeanName open".split(" ")) {
-            assertThat(output.getAll()).containsOnlyOnce(method + cause + "set up");
-        }
-        for (String method : "flush destroy close".split(" ")) {
-            assertThat(output.getAll()).containsOnlyOnce(method + cause + "destroy");
-        }
-        assertThat(output).doesNotContain("ordinary");
+    @ParameterizedTest
+    @CsvSource({"migrate,set up", "seed,set up", "refresh,set up", "afterPropertiesSet,set up", "setBeanName,set up",
+        "flush,destroy", "destroy,destroy", "ordinary,"})
+    void aLifecycleCallbackIsFound(String name, String purpose) {
+        Method method = ReflectionUtils.findMethod(Callbacks.class, name, (Class<?>[]) null);
+        Optional<String> found = ContainerCalls.find(Locked.class, method, Callbacks.class, null)
+                .map(details -> details.get("cause").replaceAll("Spring calls it to (.*?) the bean.*", "$1"));
+        assertThat(found).isEqualTo(Optional.ofNullable(purpose));
     }
 
     @Test
-    void aCallByASupertypeIsReported(CapturedOutput output) {
-        assertThat(failureOf(application(Importer.class))).isEmpty();
-        assertThat(output).contains("the @Locked method handle", "Template.run calls",
-                "the @Idempotent method step", "Task.twice calls", "Importer.throughSuper calls")
-                .doesNotContain("Importer.inherited calls");
+    void aLifecycleCallbackFailsTheStart() {
+        assertThat(failureOf(application(Callbacks.class))).contains("LH0581");
+        assertThat(failureOf(application().withBean(Named.class, Named::new, bean -> bean.setInitMethodName("open"))))
+                .contains("Named.open runs without its lock");
+        assertThat(failureOf(application(Factory.class))).contains("Named.close runs without", "destroyMethod");
+    }
+
+    @Test
+    void aCallThroughThisFailsTheStart() {
+        assertThat(failureOf(application(Importer.class))).contains("the @Locked method handle", "Template.run calls");
+        assertThat(failureOf(application(Stepper.class))).contains("the @Idempotent method step", "Task.twice calls");
+        for (Class<?> bean : List.of(ThroughSuper.class, ByReference.class, InLambda.class)) {
+            assertThat(failureOf(application(bean))).contains("LH0581", bean.getName() + ".all calls");
+        }
+    }
+
+    @Test
+    void aCallThatMayHaveItsLockStarts() {
+        assertThat(failureOf(application(Correct.class))).isEmpty();
     }
 
     @Test

@@ -46,7 +46,7 @@ class CommitTest extends WithLedger {
         }
 
         @Transactional(propagation = Propagation.REQUIRES_NEW, isolation = Isolation.SERIALIZABLE)
-        @Idempotent(value = "'pay:' + #id", db = true)
+        @Idempotent(value = "'pay:' + #id", db = true, verbatim = true)
         public String payAlone(int id, Callable<String> work) throws Exception {
             return work.call();
         }

@@ -289,9 +289,9 @@ class DatabaseTest extends WithLedger {
         Method method = ReflectionUtils.findMethod(Mistakes.class, name);
         assertThatThrownBy(() -> {
             switch (name) {
-                case "supports" -> IdempotentMethod.of(method, Mistakes.class, text -> text, false);
+                case "supports" -> IdempotentMethod.of(method, Mistakes.class, text -> text);
                 case "early" -> JobMethod.of(method, Mistakes.class, text -> text);
-                default -> LockedMethod.of(method, Mistakes.class, text -> text, false);
+                default -> LockedMethod.of(method, Mistakes.class, text -> text);
             }
         }).isInstanceOf(IllegalStateException.class).hasMessageContainingAll("Mistakes." + name, explanation);
     }

@@ -15,9 +15,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.mockito.Mockito;
 import org.reactivestreams.Publisher;
-import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
-import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Scope;
 import org.springframework.context.annotation.ScopedProxyMode;
@@ -101,29 +99,6 @@ class DeclarationTest extends WithContext {
         }
     }
 
-    static class Caller {
-        @Locked("'order:' + #id")
-        public void ship(long id) {
-        }
-
-        @Locked("'order:' + #id")
-        public void underTheSameLock(long id) {
-            ship(id);
-        }
-
-        public void direct() {
-            ship(1);
-        }
-
-        public void byReference(List<Long> ids) {
-            ids.forEach(this::ship);
-        }
-
-        public void throughTheProxy(ObjectProvider<Caller> self) {
-            self.getObject().ship(1);
-        }
-    }
-
     static class Plain {
         @Locked("'x'")
         public String name() {
@@ -148,7 +123,7 @@ class DeclarationTest extends WithContext {
 
     @ParameterizedTest
     @CsvSource({"unquoted,single quotes", "unparsable,single quotes", "noHash,single quotes",
-        "misspelt,no parameter ib", "quotedVariable,constant", "template,constant", "bean,no beans",
+        "misspelt,no parameter ib", "quotedVariable,LH0587", "template,LH0587", "bean,no beans",
         "noUnit,with a unit", "shortTtl,100ms",
         "publisher,after the release", "nested,after the release", "suspends,returns mono",
         "noPermits,positive whole", "twoForms,only one of", "noElement,must use the element",
@@ -157,16 +132,16 @@ class DeclarationTest extends WithContext {
         "isFinal,a final method", "isStatic,a static method"})
     void aMistakeIsExplained(String name, String explanation) {
         Method method = ReflectionUtils.findMethod(Mistakes.class, name, (Class<?>[]) null);
-        assertThatThrownBy(() -> LockedMethod.of(method, Mistakes.class, text -> text, false))
+        assertThatThrownBy(() -> LockedMethod.of(method, Mistakes.class, text -> text))
                 .hasMessageContainingAll("Mistakes." + name, explanation);
     }
 
     @Test
     void aClassWithoutParameterNamesNeedsPositions() throws Exception {
         Method compiledWithoutNames = Math.class.getMethod("abs", long.class);
-        assertThatThrownBy(() -> new NameExpression("'n:' + #a", compiledWithoutNames, false))
+        assertThatThrownBy(() -> new NameExpression("'n:' + #a", compiledWithoutNames))
                 .hasMessageContaining("-parameters");
-        assertThat(new NameExpression("'n:' + #p0", compiledWithoutNames, false).evaluate(new Object[] {7}))
+        assertThat(new NameExpression("'n:' + #p0", compiledWithoutNames).evaluate(new Object[] {7}))
                 .isEqualTo("n:7");
     }
 
@@ -181,12 +156,5 @@ class DeclarationTest extends WithContext {
     void aMockNeedsNoProxy() {
         assertThat(failureOf(application().withInitializer(
                 context -> context.getBeanFactory().registerSingleton("mock", Mockito.mock(Plain.class))))).isEmpty();
-    }
-
-    @Test
-    void aCallThroughThisIsReported(CapturedOutput output) {
-        assertThat(failureOf(application(Caller.class))).isEmpty();
-        assertThat(output).contains("the @Locked method ship runs", "Caller.direct calls", "Caller.byReference calls")
-                .doesNotContain("underTheSameLock", "throughTheProxy");
     }
 }

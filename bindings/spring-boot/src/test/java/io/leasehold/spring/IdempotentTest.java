@@ -146,7 +146,7 @@ class IdempotentTest extends WithContext {
         application(Payments.class).run(context -> {
             Payments payments = context.getBean(Payments.class);
             assertThatThrownBy(() -> payments.charge(new Order(17, -1))).isExactlyInstanceOf(IOException.class);
-            assertThatThrownBy(() -> payments.charge(new Order(17, null))).hasMessageContaining("the fingerprint");
+            assertThatThrownBy(() -> payments.charge(null)).hasMessageContaining("the key");
             payments.charge(new Order(17, 10));
             assertThatThrownBy(() -> payments.charge(new Order(17, 11)))
                     .isInstanceOf(FingerprintMismatchException.class);
@@ -187,10 +187,10 @@ class IdempotentTest extends WithContext {
     }
 
     @ParameterizedTest
-    @CsvSource({"future,cannot be stored", "mono,cannot be stored", "template,constant", "unknown,no parameter total"})
+    @CsvSource({"future,cannot be stored", "mono,cannot be stored", "template,LH0587", "unknown,no parameter total"})
     void aMistakeIsExplained(String name, String explanation) {
         Method method = ReflectionUtils.findMethod(Mistakes.class, name, (Class<?>[]) null);
-        assertThatThrownBy(() -> IdempotentMethod.of(method, Mistakes.class, text -> text, false))
+        assertThatThrownBy(() -> IdempotentMethod.of(method, Mistakes.class, text -> text))
                 .hasMessageContainingAll("Mistakes." + name, explanation);
     }
 

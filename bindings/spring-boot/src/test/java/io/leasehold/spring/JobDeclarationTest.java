@@ -4,7 +4,6 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.leasehold.spring.LockedJobTest.Scheduling;
-import io.leasehold.support.Await;
 import java.lang.reflect.Method;
 import java.util.concurrent.CompletableFuture;
 import net.javacrumbs.shedlock.spring.annotation.SchedulerLock;
@@ -72,23 +71,11 @@ class JobDeclarationTest extends WithContext {
         @LockedJob("a")
         public void run() {
         }
-
-        public void now() {
-            run();
-        }
     }
 
-    static class OnlyLocked {
-        private final CompletableFuture<String> name = new CompletableFuture<>();
-
-        @Scheduled(initialDelay = 0)
-        @Locked("'a'")
-        public void run() {
-            name.complete(CurrentLease.get().name());
-        }
-
-        CompletableFuture<String> name() {
-            return name;
+    static class SelfCall extends SameName {
+        public void now() {
+            run();
         }
     }
 
@@ -123,16 +110,13 @@ class JobDeclarationTest extends WithContext {
     }
 
     @Test
-    void missingSchedulingAndACallThroughThisAreReported(CapturedOutput output) {
+    void missingSchedulingIsReported(CapturedOutput output) {
         assertThat(failureOf(application(SameName.class))).isEmpty();
-        assertThat(output).contains("@EnableScheduling", "the @LockedJob method run", "SameName.now calls")
-                .doesNotContain("fires next");
+        assertThat(output).contains("@EnableScheduling").doesNotContain("fires next");
     }
 
     @Test
-    void aScheduledMethodWithOnlyALockIsReportedAndStillRuns(CapturedOutput output) {
-        application(Scheduling.class, OnlyLocked.class)
-                .run(context -> assertThat(Await.result(context.getBean(OnlyLocked.class).name())).isEqualTo("a"));
-        assertThat(output).containsOnlyOnce("OnlyLocked.run is @Scheduled, so every node runs it in turn");
+    void aCallThroughThisFailsTheStart() {
+        assertThat(failureOf(application(SelfCall.class))).contains("the @LockedJob method run", "SelfCall.now calls");
     }
 }

@@ -8,6 +8,7 @@ import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.BeanCreationException;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
@@ -33,6 +34,8 @@ class LocalFileTest extends WithContext {
             application.setWebApplicationType(WebApplicationType.NONE);
             try (var context = application.run(arguments)) {
                 System.out.println("store: " + context.getBean(Leasehold.class).store());
+            } catch (BeanCreationException refusal) {
+                System.out.println("the start has failed: " + refusal.getMessage());
             }
         }
     }
@@ -58,10 +61,10 @@ class LocalFileTest extends WithContext {
     }
 
     @Test
-    void anOwnClientThatIgnoresThePropertyWarnsOnce() throws Exception {
+    void anOwnClientThatIgnoresThePropertyFailsTheStart() throws Exception {
         assertThat(start(Map.of(), "--own-client", "--leasehold.url=redis://:secret@127.0.0.1:1"))
-                .contains("leasehold.url does not apply to the application's own bean locks", "store: sqlite:")
-                .containsOnlyOnce(WARNING).doesNotContain("secret");
+                .contains("leasehold.url does not apply to the application's own bean locks", "the start has failed")
+                .doesNotContain("secret");
     }
 
     @Test

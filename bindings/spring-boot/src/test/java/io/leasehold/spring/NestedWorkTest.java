@@ -12,6 +12,7 @@ import io.leasehold.Leasehold;
 import io.leasehold.TimedOutException;
 import io.leasehold.support.Await;
 import io.leasehold.support.Ledger;
+import io.vavr.control.Try;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -22,6 +23,7 @@ import java.util.concurrent.Future;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.TransactionDefinition;
@@ -41,14 +43,8 @@ class NestedWorkTest extends WithLedger {
         }
 
         @Transactional(propagation = Propagation.REQUIRES_NEW)
-        @Idempotent(value = "'pay:' + #id", db = true)
+        @Idempotent(value = "'pay:' + #id", db = true, verbatim = true)
         public String payAlone(int id, Callable<String> work) throws Exception {
-            return work.call();
-        }
-
-        @Transactional
-        @Idempotent(value = "'export'", db = true)
-        public String export(Callable<String> work) throws Exception {
             return work.call();
         }
 
@@ -135,14 +131,59 @@ class NestedWorkTest extends WithLedger {
     }
 
     @Test
-    void aLockedMethodKeepsItsLockForACallersTransactionThatOutlastsTheWork() throws Exception {
+    void aBrokenLockWithoutDbRollsTheWorkBack() throws Exception {
         withBank("postgres", () -> {
-            inTransaction(true, () -> {
-                own.idempotent("programmatic").in(pool).run((lease, connection) -> bank.plain("a").name());
-                assertThat(isFree("a")).isFalse();
+            Callable<String> broken = () -> bank.locked(() -> {
+                other.breakLease("a", CurrentLease.get().token());
+                return book();
             });
-            assertThat(isFree("a")).isTrue();
+            assertThatThrownBy(() -> bank.pay(1, broken)).isInstanceOf(LeaseLostException.class);
+            assertThatThrownBy(() -> own.idempotent("pay").in(pool).run((lease, connection) -> broken.call()))
+                    .isInstanceOf(LeaseLostException.class);
+            assertThat(ledger.effects()).isZero();
         });
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"mysql", "mariadb"})
+    void aLockAfterTheFirstReadLosesNoUpdate(String kind) throws Exception {
+        withBank(kind, () -> {
+            ledger.execute("INSERT INTO effects VALUES (0)");
+            JdbcTemplate jdbc = new JdbcTemplate(pool);
+            Callable<Integer> read = () -> jdbc.queryForObject("SELECT n FROM effects", Integer.class);
+            Callable<String> add = () -> "rows: " + jdbc.update("UPDATE effects SET n = ?", read.call() + 1);
+            Check plain = () -> {
+                read.call();
+                bank.locked(add);
+            };
+            assertThat(failuresOfEight(plain)).hasSize(8).allMatch(message -> message.contains("LH0543"));
+            assertThat(failuresOfEight(() -> bank.locked(add))).isEmpty();
+            assertThat(read.call()).isEqualTo(8);
+
+            List<String> refusals = failuresOfEight(() -> {
+                read.call();
+                bank.fenced(add);
+            });
+            assertThat(refusals).hasSizeLessThan(8).allMatch(message -> message.contains("LH0063"));
+            assertThat(read.call()).isEqualTo(16 - refusals.size());
+
+            transaction.setIsolationLevel(TransactionDefinition.ISOLATION_READ_COMMITTED);
+            assertThat(failuresOfEight(plain)).isEmpty();
+            assertThat(read.call()).isEqualTo(24 - refusals.size());
+        });
+    }
+
+    /** Runs eight transactions on as many threads, and returns the messages of those that fail. */
+    private List<String> failuresOfEight(Check work) throws Exception {
+        List<Future<Try<Void>>> threads = new ArrayList<>();
+        for (int thread = 0; thread < 8; thread++) {
+            threads.add(Await.inThread(() -> Try.run(() -> inTransaction(true, work))));
+        }
+        List<String> failures = new ArrayList<>();
+        for (Future<Try<Void>> thread : threads) {
+            Await.result(thread).onFailure(failure -> failures.add(failure.getMessage()));
+        }
+        return failures;
     }
 
     @ParameterizedTest
@@ -199,28 +240,16 @@ class NestedWorkTest extends WithLedger {
     }
 
     @Test
-    void workOnAnotherConnectionIsReportedUnlessItIsSafe(CapturedOutput output) throws Exception {
+    void aNewTransactionCommitsByItselfInSilence(CapturedOutput output) throws Exception {
         withBank("postgres", () -> {
             transaction.setPropagationBehavior(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
-            transaction.setReadOnly(true);
-            bank.pay(1, () -> {
-                inTransaction(true, () -> new JdbcTemplate(pool).execute("SELECT 1"));
-                bank.payAlone(2, this::book);
-                return bank.payAlone(2, this::book);
-            });
-            own.job("batch").in(pool).run((run, connection) -> bank.pay(3, this::book));
-            assertThat(output).doesNotContain("separate transaction", "another DataSource");
-
-            transaction.setReadOnly(false);
-            own.idempotent("programmatic").in(pool).run((lease, connection) -> {
+            assertThatThrownBy(() -> bank.pay(1, () -> {
                 inTransaction(true, this::book);
-                return null;
-            });
-            assertThat(output).contains("commits a separate transaction");
-            try (Ledger elsewhere = new Ledger("sqlite")) {
-                bank.export(() -> "" + new JdbcTemplate(elsewhere.source()).update("INSERT INTO effects VALUES (1)"));
-            }
-            assertThat(output).contains("Bank.export has db, and also has a connection of another DataSource");
+                bank.payAlone(2, this::book);
+                throw new IOException(book());
+            })).isInstanceOf(IOException.class);
+            assertThat(ledger.effects()).isEqualTo(2);
+            assertThat(output).doesNotContain("LH05");
         });
     }
 }

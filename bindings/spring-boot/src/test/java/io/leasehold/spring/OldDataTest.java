@@ -31,23 +31,28 @@ import java.util.stream.Stream;
 import org.apache.ibatis.annotations.Select;
 import org.apache.ibatis.annotations.Update;
 import org.hibernate.SessionFactory;
+import org.hibernate.annotations.DynamicUpdate;
+import org.hibernate.annotations.OptimisticLockType;
+import org.hibernate.annotations.OptimisticLocking;
+import org.hibernate.engine.spi.SessionFactoryImplementor;
+import org.hibernate.event.spi.EventType;
 import org.hibernate.stat.Statistics;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.mybatis.spring.SqlSessionFactoryBean;
 import org.mybatis.spring.SqlSessionTemplate;
-import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.dao.OptimisticLockingFailureException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.orm.jpa.persistenceunit.PersistenceManagedTypes;
+import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** Two callers, of which one has loaded its data before the other has committed. The client is strict. */
+/** Two callers, of which one has loaded its data before the other has committed. */
 class OldDataTest extends WithLedger {
     private Teller teller;
     private EntityManager entities;
@@ -81,6 +86,15 @@ class OldDataTest extends WithLedger {
         public Purse purse;
     }
 
+    @Entity(name = "till")
+    @DynamicUpdate
+    @OptimisticLocking(type = OptimisticLockType.DIRTY)
+    public static class Till {
+        @Id
+        public long id;
+        public long cents;
+    }
+
     interface Balances {
         @Select("SELECT n FROM effects")
         int read();
@@ -101,16 +115,22 @@ class OldDataTest extends WithLedger {
             work.run();
         }
 
+        @Transactional(propagation = Propagation.SUPPORTS)
+        @Locked("'purse:' + #id")
+        public void lockedWithoutTransaction(long id, Runnable work) {
+            work.run();
+        }
+
         @Idempotent(value = "'deposit:' + #id", db = true)
         public void once(long id, Runnable work) {
             work.run();
         }
     }
 
-    private void withPurses(String kind, boolean isStrict, Check check) throws Exception {
+    private void withPurses(String kind, Check check) throws Exception {
         PersistenceManagedTypes types = PersistenceManagedTypes.of(
-                Purse.class.getName(), Invoice.class.getName(), JpaTest.Account.class.getName());
-        run(kind, application(Jpa.class, Teller.class).withPropertyValues("leasehold.strict=" + isStrict)
+                Purse.class.getName(), Invoice.class.getName(), JpaTest.Account.class.getName(), Till.class.getName());
+        run(kind, application(Jpa.class, Teller.class)
                 .withBean(PersistenceManagedTypes.class, () -> types), () -> {
                     teller = context.getBean(Teller.class);
                     entities = SharedEntityManagerCreator
@@ -158,7 +178,7 @@ class OldDataTest extends WithLedger {
     @ParameterizedTest
     @ValueSource(strings = {"postgres", "mysql"})
     void anEntityIsRefreshedAndKeepsTheCallersChanges(String kind) throws Exception {
-        withPurses(kind, true, () -> inRequest(() -> {
+        withPurses(kind, () -> inRequest(() -> {
             Purse early = purse();
             early.note = "seen";
             assertThat(early.invoices).hasSize(2);
@@ -180,7 +200,7 @@ class OldDataTest extends WithLedger {
 
     @Test
     void aLockInsideOtherWorkRefreshes() throws Exception {
-        withPurses("postgres", true, () -> {
+        withPurses("postgres", () -> {
             teller.once(1, () -> {
                 purse();
                 CompletableFuture.runAsync(() -> teller.locked(1, this::deposit)).join();
@@ -203,7 +223,7 @@ class OldDataTest extends WithLedger {
 
     @Test
     void aCollectionIsReloaded() throws Exception {
-        withPurses("postgres", true, () -> inRequest(() -> {
+        withPurses("postgres", () -> inRequest(() -> {
             List<Invoice> invoices = purse().invoices;
             assertThat(invoices).hasSize(2);
             assertThat(purse().points).isEmpty();
@@ -222,21 +242,21 @@ class OldDataTest extends WithLedger {
     }
 
     @Test
-    void aFilteredCollectionKeepsItsElements(CapturedOutput output) throws Exception {
-        withPurses("postgres", false, () -> inRequest(() -> {
+    void aFilteredCollectionKeepsItsElements() throws Exception {
+        withPurses("postgres", () -> inRequest(() -> {
             Purse early = entities.createQuery("FROM purse p JOIN FETCH p.invoices i WHERE NOT i.paid", Purse.class)
                     .getSingleResult();
             teller.locked(2, () -> entities.find(Purse.class, 2L).cents++);
-            assertThat(output).doesNotContain("LH05");
-            teller.locked(1, () -> early.invoices.forEach(invoice -> early.cents += invoice.cents));
-            assertThat(cents()).isEqualTo(5);
-            assertThat(output).contains("LH0546", "Purse.invoices");
+            assertThatThrownBy(() -> teller.locked(1, () -> early.invoices.forEach(it -> early.cents += it.cents)))
+                    .hasMessageContainingAll("LH0546", "Purse.invoices");
+            assertThat(early.invoices).hasSize(1);
+            assertThat(cents()).isZero();
         }));
     }
 
     @Test
     void aVersionStillRefusesAStaleWrite() throws Exception {
-        withPurses("postgres", true, () -> inRequest(() -> {
+        withPurses("postgres", () -> inRequest(() -> {
             jdbc.update("INSERT INTO account (id, cents, version) VALUES (1, 0, 0)");
             JpaTest.Account early = entities.find(JpaTest.Account.class, 1L);
             asAnotherCaller(() -> entities.find(JpaTest.Account.class, 1L).cents++);
@@ -246,8 +266,50 @@ class OldDataTest extends WithLedger {
     }
 
     @Test
+    void optimisticLockingWithoutAVersionStillRefusesAStaleWrite() throws Exception {
+        withPurses("postgres", () -> inRequest(() -> {
+            jdbc.update("INSERT INTO till (id, cents) VALUES (1, 0)");
+            Till early = entities.find(Till.class, 1L);
+            long sum = early.cents + 15;
+            asAnotherCaller(() -> entities.find(Till.class, 1L).cents += 10);
+            assertThatThrownBy(() -> teller.locked(1, () -> early.cents = sum))
+                    .isInstanceOf(OptimisticLockingFailureException.class);
+        }));
+    }
+
+    @Test
+    void anOldEntityIsNotCommittedByACallerThatCatchesTheRefusalOrByAnInnerTransaction() throws Exception {
+        withPurses("postgres", () -> inRequest(() -> {
+            assertThatThrownBy(() -> inTransaction(true, () -> {
+                purse();
+                asAnotherCaller(this::deposit);
+                assertThatThrownBy(() -> teller.lockedWithoutTransaction(1, this::deposit))
+                        .hasMessageContaining("LH0547");
+            })).isInstanceOf(RuntimeException.class);
+            purse();
+            asAnotherCaller(this::deposit);
+            assertThatThrownBy(() -> teller.lockedWithoutTransaction(1, () -> inTransaction(true, this::deposit)))
+                    .hasMessageContaining("LH0547");
+            assertThat(cents()).isEqualTo(20);
+        }));
+    }
+
+    @Test
+    void anApplicationWithoutALockWithDbGetsNoListener() throws Exception {
+        PersistenceManagedTypes types = PersistenceManagedTypes.of(Till.class.getName());
+        run("postgres", application(Jpa.class, DeclarationTest.Plain.class)
+                .withBean(PersistenceManagedTypes.class, () -> types), () -> {
+                    List<Object> listeners = new ArrayList<>();
+                    context.getBean(EntityManagerFactory.class).unwrap(SessionFactoryImplementor.class)
+                            .getEventEngine().getListenerRegistry().getEventListenerGroup(EventType.INIT_COLLECTION)
+                            .fireEventOnEachListener(listeners, (listener, all) -> all.add(listener));
+                    assertThat(listeners).isNotEmpty().noneMatch(WholeCollections.class::isInstance);
+                });
+    }
+
+    @Test
     void aChangeFromBeforeTheLockMustNotOverwriteAnother() throws Exception {
-        withPurses("postgres", true, () -> inRequest(() -> {
+        withPurses("postgres", () -> inRequest(() -> {
             purse().cents += 5;
             asAnotherCaller(this::deposit);
             assertThatThrownBy(() -> teller.locked(1, () -> { })).hasMessageContainingAll("LH0547", "cents");
@@ -257,7 +319,7 @@ class OldDataTest extends WithLedger {
 
     @Test
     void aLockWithoutDbReportsOnlyAWriteOfAnOldEntity() throws Exception {
-        withPurses("postgres", true, () -> inRequest(() -> {
+        withPurses("postgres", () -> inRequest(() -> {
             entities.find(Purse.class, 2L);
             teller.lockedWithoutDb(1, this::deposit);
             asAnotherCaller(this::deposit);
@@ -269,7 +331,7 @@ class OldDataTest extends WithLedger {
 
     @Test
     void aRowLockOnAnOldEntityIsReportedUnlessItRefreshes() throws Exception {
-        withPurses("postgres", true, () -> inRequest(() -> {
+        withPurses("postgres", () -> inRequest(() -> {
             purse();
             teller.once(1, () -> purse().note = "no lock, so no promise");
             asAnotherCaller(this::deposit);
@@ -289,7 +351,7 @@ class OldDataTest extends WithLedger {
 
     @Test
     void aCallMayWriteWhatItsCallerHasLoadedUnderALock() throws Exception {
-        withPurses("postgres", true, () -> {
+        withPurses("postgres", () -> {
             teller.locked(1, () -> {
                 purse();
                 teller.once(1, () -> {
@@ -303,7 +365,7 @@ class OldDataTest extends WithLedger {
 
     @Test
     void aLockThatTheTransactionKeepsIsNotNew() throws Exception {
-        withPurses("postgres", true, () -> {
+        withPurses("postgres", () -> {
             inTransaction(true, () -> {
                 teller.locked(1, this::deposit);
                 teller.lockedWithoutDb(1, this::deposit);
@@ -318,7 +380,7 @@ class OldDataTest extends WithLedger {
 
     @Test
     void aFenceReportsAWriteOfAnOldEntity() throws Exception {
-        withPurses("postgres", true, () -> {
+        withPurses("postgres", () -> {
             try (Lease lease = context.getBean(Leasehold.class).lock("purse:1").acquire()) {
                 inTransaction(true, () -> {
                     entities.find(Purse.class, 2L);
@@ -337,7 +399,7 @@ class OldDataTest extends WithLedger {
 
     @Test
     void aBatchReadsOnlyTheRowOfEachLockAgain() throws Exception {
-        withPurses("postgres", true, () -> inRequest(() -> {
+        withPurses("postgres", () -> inRequest(() -> {
             jdbc.update("INSERT INTO purse (id, cents, daily) SELECT n, 0, 0 FROM generate_series(100, 299) n");
             List<Purse> all = entities.createQuery("FROM purse WHERE id >= 100", Purse.class).getResultList();
             jdbc.update("UPDATE purse SET cents = 1");

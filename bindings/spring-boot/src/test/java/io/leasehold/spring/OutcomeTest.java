@@ -173,13 +173,12 @@ class OutcomeTest extends WithLedger {
     }
 
     @Test
-    void aCallersRollbackLeavesTheMarkerAndNamesTheFix(CapturedOutput output) throws Exception {
+    void aCallersRollbackLeavesNoMarker() throws Exception {
         withShop(() -> {
-            inTransaction(false, () -> shop.order(this::book));
+            assertThatThrownBy(() -> inTransaction(false, () -> shop.order(this::book))).hasMessageContaining("LH0542");
             assertThat(shop.order(this::book)).isPresent();
-            assertThat(ledger.effects()).isZero();
+            assertThat(ledger.effects()).isOne();
         });
-        assertThat(output.getAll()).containsPattern("order ends inside an open transaction.*db = true");
     }
 
     @Test

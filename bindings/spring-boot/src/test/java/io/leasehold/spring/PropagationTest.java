@@ -86,8 +86,13 @@ class PropagationTest extends WithContext {
         void idempotent() {
         }
 
-        @Idempotent("'joined'")
-        void joinedIdempotent() {
+        @Locked(value = "'x'", withoutDb = true)
+        @Transactional("transactions")
+        void unrelated() {
+        }
+
+        @Locked(value = "'x'", read = true)
+        void reader() {
         }
 
         @Scheduled(cron = "-")
@@ -108,6 +113,7 @@ class PropagationTest extends WithContext {
 
     @ParameterizedTest
     @CsvSource({"required,true", "supports,true", "mandatory,true", "nested,true", "otherManager,true",
+        "reader,true", "unrelated,false",
         "requiresNew,false", "notSupported,false", "several,false", "future,false", "idempotent,false", "job,false"})
     void theLockEndsWithTheTransactionThatDidTheWork(String method, boolean isKept, CapturedOutput output) {
         inTransaction(steps -> {
@@ -116,7 +122,7 @@ class PropagationTest extends WithContext {
             }
             assertThat(isFree("x")).isEqualTo(!isKept);
         });
-        assertThat(output.getAll().contains("WARN")).as(output.getAll()).isEqualTo(isKept);
+        assertThat(output).doesNotContain("WARN");
     }
 
     @Test
@@ -126,11 +132,5 @@ class PropagationTest extends WithContext {
             assertThat(isFree("x")).isTrue();
         });
         assertThat(output).doesNotContain("WARN");
-    }
-
-    @Test
-    void anIdempotentCallInTheCallersTransactionWarnsAndLetsItCommit(CapturedOutput output) {
-        inTransaction(steps -> steps.joinedIdempotent());
-        assertThat(output).contains("ends inside an open transaction");
     }
 }

@@ -5,15 +5,17 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import com.fasterxml.jackson.annotation.JsonProperty;
 import io.leasehold.FingerprintMismatchException;
+import io.leasehold.ResultUnavailableException;
 import io.leasehold.support.Warnings;
 import java.math.BigDecimal;
 import java.time.OffsetDateTime;
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
-import org.springframework.boot.test.system.CapturedOutput;
+import reactor.core.publisher.Mono;
 
 /** Which requests count as the same, and what the first of them gets back. */
 class RequestTest extends WithContext {
@@ -21,9 +23,6 @@ class RequestTest extends WithContext {
     }
 
     record Pair(String first, String second) {
-    }
-
-    record Ids(long user, long order) {
     }
 
     record Stamped(String item, long time) {
@@ -59,31 +58,14 @@ class RequestTest extends WithContext {
             return receipt;
         }
 
+        @Idempotent("'any:' + #key")
+        public Object any(int key, Object result) {
+            return result;
+        }
+
         @Idempotent("'map'")
         public Map<String, Object> map(Map<String, Object> map) {
             return map;
-        }
-    }
-
-    static class Mistakes {
-        @Idempotent("'order:' + #id")
-        public void charge(long id) {
-        }
-
-        @Idempotent("'order:' + #order")
-        public void refund(long order) {
-        }
-
-        @Idempotent("#user + #order")
-        public void add(long user, Long order) {
-        }
-
-        @Locked("#ids.user + #ids.order + ':lock'")
-        public void addLater(Ids ids) {
-        }
-
-        @Idempotent("'buy:' + #user + #order + ':' + #header")
-        public void buy(long user, long order, String header) {
         }
     }
 
@@ -113,41 +95,67 @@ class RequestTest extends WithContext {
     }
 
     @Test
-    void theFirstCallerKeepsAResultThatItsCodecWouldChange() {
-        Warnings warnings = new Warnings("the result of ");
+    void anAbsentFingerprintIsAValueOfItsOwn() {
         application(Requests.class).run(context -> {
             Requests requests = context.getBean(Requests.class);
-            Receipt plain = new Receipt();
-            assertThat(requests.receipt(1, plain)).isNotSameAs(plain);
-            assertThat(requests.map(Map.of("price", new BigDecimal("49.90"), "tags", Set.of("b", "a"), "n", 1L)))
-                    .containsEntry("price", 49.9).containsEntry("n", 1);
-            assertThat(warnings.all()).noneMatch(it -> it.contains("of receipt:1") || it.contains("of map"));
-
-            Receipt gift = new GiftReceipt();
-            assertThat(requests.receipt(2, gift)).isSameAs(gift);
-            assertThat(requests.receipt(2, gift)).isExactlyInstanceOf(Receipt.class);
-            plain.number = "R-17";
-            assertThat(requests.receipt(3, plain)).isSameAs(plain);
+            assertThat(requests.send(1, null)).isEqualTo(requests.send(1, null));
+            assertThat(requests.pay(1, null)).isEqualTo(requests.pay(1, null));
+            requests.send(2, "null");
+            assertThatThrownBy(() -> requests.send(1, "null")).isInstanceOf(FingerprintMismatchException.class);
+            assertThatThrownBy(() -> requests.send(2, null)).isInstanceOf(FingerprintMismatchException.class);
+            assertThatThrownBy(() -> requests.pay(1, BigDecimal.ONE)).isInstanceOf(FingerprintMismatchException.class);
         });
-        assertThat(warnings.all().toString()).contains("receipt:2, a " + GiftReceipt.class.getName(), "of receipt:3")
-                .doesNotContain("R-17");
     }
 
     @Test
-    void aDoubtfulKeyStaysAndItsMethodIsNamed(CapturedOutput output) {
-        Warnings warnings = new Warnings("Mistakes.buy");
-        application(Mistakes.class).run(context -> {
-            assertThat(output.getAll()).containsPattern("Mistakes.(charge|refund) has keys of the same form as")
-                    .contains("Mistakes.add: (#user + #order) adds numbers").doesNotContain("addLater", "Mistakes.buy");
-            Mistakes mistakes = context.getBean(Mistakes.class);
-            mistakes.add(1, 2L);
-            assertThat(other.idempotent("3").forget()).isTrue();
-            mistakes.addLater(new Ids(1, 2));
-            mistakes.buy(1, 2, "abc");
-            assertThat(output).contains("Mistakes.addLater: ").doesNotContain("Mistakes.buy");
-            assertThat(warnings.all()).isEmpty();
-            mistakes.buy(1, 2, "");
-            assertThat(warnings.contain("a part that is null or empty")).isTrue();
+    void aRepeatGetsNoCopyThatHasLostData() {
+        Warnings warnings = new Warnings("the result of ");
+        application(Requests.class).run(context -> {
+            Requests requests = context.getBean(Requests.class);
+            Receipt numbered = new Receipt();
+            numbered.number = "R-17";
+            List<Receipt> receipts = List.of(new GiftReceipt(), numbered);
+            for (Receipt receipt : receipts) {
+                int key = receipts.indexOf(receipt);
+                assertThat(requests.receipt(key, receipt)).isSameAs(receipt);
+                assertThatThrownBy(() -> requests.receipt(key, null)).isInstanceOf(ResultUnavailableException.class);
+            }
+            List<Object> untyped =
+                    List.of(new Receipt(), Map.of("body", new Receipt()), List.of(new Pair("a", "b")));
+            for (Object result : untyped) {
+                int key = untyped.indexOf(result);
+                assertThat(requests.any(key, result)).isSameAs(result);
+                assertThatThrownBy(() -> requests.any(key, null)).isInstanceOf(ResultUnavailableException.class);
+            }
+        });
+        assertThat(warnings.all().toString()).contains("of receipt:0", "of any:1").doesNotContain("R-17");
+    }
+
+    @Test
+    void plainDataAndDeclaredTypesAreReplayed() {
+        application(Requests.class).run(context -> {
+            Requests requests = context.getBean(Requests.class);
+            Receipt plain = new Receipt();
+            plain.cents = 4990;
+            assertThat(requests.receipt(7, plain)).isSameAs(plain);
+            assertThat(requests.receipt(7, null).cents).isEqualTo(4990);
+            Map<String, Object> data = Map.of("state", "paid", "lines", List.of(1, 2));
+            assertThat(requests.map(data)).isEqualTo(requests.map(null));
+        });
+    }
+
+    @Test
+    void workThatIsDeclaredAsAnObjectIsNotDoneBeforeItHasRun() {
+        application(Requests.class).run(context -> {
+            Requests requests = context.getBean(Requests.class);
+            for (Object unfinished : List.of(Mono.just("paid"), Stream.of("paid"))) {
+                assertThatThrownBy(() -> requests.any(7, unfinished)).isInstanceOf(RuntimeException.class);
+            }
+            assertThat(requests.any(7, "first")).isEqualTo("first");
+            CompletableFuture<String> future = CompletableFuture.supplyAsync(() -> "paid");
+            assertThat(requests.any(8, future)).isSameAs(future);
+            assertThat(future).isDone();
+            assertThatThrownBy(() -> requests.any(8, null)).isInstanceOf(ResultUnavailableException.class);
         });
     }
 }

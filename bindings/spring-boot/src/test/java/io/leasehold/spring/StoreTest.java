@@ -76,7 +76,7 @@ class StoreTest extends WithContext {
     @Test
     void theCommandsVariableIsAUrlToo() {
         assertShares(unconfigured().withPropertyValues("leasehold.store=" + url), url);
-        assertShares(application().withPropertyValues("leasehold.store=sqlite:" + directory.resolve("other.db")), url);
+        assertThat(failureOf(application().withPropertyValues("leasehold.store=memory:"))).contains("LH0588");
     }
 
     @Test
@@ -150,15 +150,13 @@ class StoreTest extends WithContext {
     }
 
     @Test
-    void aTimeWithoutAUnitGivesAWarning(CapturedOutput output) {
+    void aTimeWithoutAUnitFailsTheStart() {
         assertThat(failureOf(application().withPropertyValues(
                 "leasehold.timeout=5s", "leasehold.ttl=PT1M", "leasehold.wait-for=0"))).isEmpty();
-        assertThat(output).doesNotContain("has no unit");
-        unconfigured().withBean(Leasehold.class, () -> client)
-                .withPropertyValues("leasehold.timeout=5", "leasehold.ttl=300", "leasehold.waitFor=10")
-                .run(context -> assertThat(context.getBean(LeaseholdProperties.class).getTimeout()).hasMillis(5));
-        assertThat(output).contains("leasehold.timeout=5 has no unit, so it means 5 milliseconds. Write 5s",
-                "leasehold.ttl=300 has no unit", "leasehold.wait-for=10 has no unit");
+        assertThat(failureOf(application().withPropertyValues("leasehold.ttl=300")))
+                .contains("LH0531", "leasehold.ttl=300 has no unit", "300s");
+        assertThat(failureOf(unconfigured().withBean(Leasehold.class, () -> client)
+                .withPropertyValues("leasehold.waitFor=10"))).contains("leasehold.wait-for=10 has no unit");
     }
 
     @Test

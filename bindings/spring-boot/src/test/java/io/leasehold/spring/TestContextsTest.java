@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.leasehold.Leasehold;
+import java.lang.reflect.Method;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Consumer;
@@ -17,6 +18,8 @@ import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.test.annotation.DirtiesContext.HierarchyMode;
 import org.springframework.test.context.TestContext;
 import org.springframework.test.context.TestContextManager;
+import org.springframework.test.context.transaction.TestTransaction;
+import org.springframework.transaction.annotation.Transactional;
 
 /** The annotations in an application's own tests. The frameworks test has a real {@code @JdbcTest} and a mock. */
 class TestContextsTest extends WithContext {
@@ -64,6 +67,32 @@ class TestContextsTest extends WithContext {
 
     @SpringBootTest(classes = {Application.class, Service.class})
     static class Excluded {
+    }
+
+    @SpringBootTest(classes = {Service.class, TransactionTest.Enabled.class, TransactionTest.Database.class})
+    @Transactional
+    static class RolledBack {
+        void test() {
+        }
+    }
+
+    @Test
+    void aTestsOwnTransactionRefusesAndKeepsNothing() throws Exception {
+        TestContextManager manager = new TestContextManager(RolledBack.class);
+        RolledBack test = new RolledBack();
+        Method method = RolledBack.class.getDeclaredMethod("test");
+        manager.beforeTestMethod(test, method);
+        try {
+            assertThat(TestTransaction.isActive()).isTrue();
+            ApplicationContext context = manager.getTestContext().getApplicationContext();
+            Service service = context.getBean(Service.class);
+            assertThat(service.once()).isEqualTo(service.once());
+            service.job();
+            assertThat(context.getBean(Leasehold.class).inspect(service.get()).holders()).isEmpty();
+        } finally {
+            manager.afterTestMethod(test, method, null);
+            manager.getTestContext().markApplicationContextDirty(HierarchyMode.EXHAUSTIVE);
+        }
     }
 
     private static void with(Class<?> test, Consumer<ApplicationContext> check) {

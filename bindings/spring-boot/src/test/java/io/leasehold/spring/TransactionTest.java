@@ -13,6 +13,7 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.locks.Lock;
+import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.test.system.CapturedOutput;
@@ -89,6 +90,13 @@ class TransactionTest extends WithContext {
             CurrentLease.get().setDeadline(Duration.ZERO);
         }
 
+        @Transactional
+        @Locked("'counter'")
+        void writeThen(Consumer<Lease> action) {
+            jdbc.update("UPDATE counter SET n = -1");
+            action.accept(CurrentLease.get());
+        }
+
         @Locked("'counter'")
         CompletableFuture<String> later() {
             return CompletableFuture.completedFuture("done");
@@ -120,7 +128,7 @@ class TransactionTest extends WithContext {
             List<Future<Lease>> threads = new ArrayList<>();
             for (int thread = 0; thread < 30; thread++) {
                 threads.add(Await.inThread(() -> transaction.execute(status -> {
-                    assertThat(counter.increment()).isSameAs(counter.increment());
+                    assertThat(counter.increment().token()).isEqualTo(counter.increment().token());
                     return counter.increment();
                 })));
             }
@@ -129,27 +137,33 @@ class TransactionTest extends WithContext {
             }
             assertThat(counter.read()).isEqualTo(90);
         });
-        assertThat(output.getAll()).containsOnlyOnce("Counter.increment was called inside a transaction");
+        assertThat(output).doesNotContain("WARN");
     }
 
     @Test
-    void aDirectReleaseBeforeTheCommitWarnsOncePerLine(CapturedOutput output) {
+    void aLockOfTheClientLastsUntilTheTransactionEnds(CapturedOutput output) {
+        List<String> names = List.of("acquired", "scoped", "entered");
+        with((counter, transaction) -> transaction.executeWithoutResult(status -> {
+            client.lock("acquired").tryAcquire().orElseThrow().close();
+            assertThatNoException().isThrownBy(() -> client.lock("scoped").run(Duration.ZERO, lease -> 1));
+            Lock lock = client.lock("entered").reentrant();
+            lock.lock();
+            lock.unlock();
+            assertThat(names).noneMatch(this::isFree);
+        }));
+        assertThat(names).allMatch(this::isFree);
+        assertThat(output).doesNotContain("WARN");
+    }
+
+    @Test
+    void aBrokenLockRollsBackItsOwnTransactionAndItsCallers() {
         with((counter, transaction) -> {
-            for (String name : List.of("first", "second")) {
-                transaction.executeWithoutResult(status -> client.lock(name).tryAcquire().orElseThrow().close());
-            }
-            transaction.executeWithoutResult(status -> {
-                assertThatNoException().isThrownBy(() -> client.job("welcome").key("1").run(run -> 1));
-                assertThatNoException().isThrownBy(() -> client.job("report").run(run -> 1));
-                assertThatNoException().isThrownBy(() -> client.lock("scoped").run(Duration.ZERO, lease -> 1));
-                Lock lock = client.lock("entered").reentrant();
-                lock.lock();
-                lock.unlock();
-            });
+            Consumer<Lease> breakLease = lease -> other.breakLease(lease.name(), lease.token());
+            assertThatThrownBy(() -> counter.writeThen(breakLease)).isExactlyInstanceOf(LeaseLostException.class);
+            assertThatThrownBy(() -> transaction.executeWithoutResult(status -> breakLease.accept(counter.increment())))
+                    .isExactlyInstanceOf(LeaseLostException.class);
+            assertThat(counter.read()).isZero();
         });
-        assertThat(output).contains("The lock first is released inside an open transaction, at " + getClass().getName(),
-                "The job welcome ends inside", "The job report", "The lock scoped", "The lock entered")
-                .doesNotContain("The lock second");
     }
 
     @Test

@@ -1,18 +1,17 @@
 package io.leasehold.spring;
 
 import io.leasehold.Leasehold;
-import io.leasehold.Mistakes;
 import io.leasehold.SpringLocks;
 import java.util.Map;
 import java.util.stream.Stream;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.core.env.Environment;
 
-/** Warns if the application's own client uses the host's local file, although a property is meant to name a store. */
-final class IgnoredStoreWarning implements BeanPostProcessor {
+/** Refuses an application's own client that uses the host's local file, although a property names a store. */
+final class IgnoredStoreCheck implements BeanPostProcessor {
     private final Environment environment;
 
-    IgnoredStoreWarning(Environment environment) {
+    IgnoredStoreCheck(Environment environment) {
         this.environment = environment;
     }
 
@@ -20,8 +19,7 @@ final class IgnoredStoreWarning implements BeanPostProcessor {
     public Object postProcessAfterInitialization(Object bean, String name) {
         if (bean instanceof Leasehold client && SpringLocks.isLocalWithoutUrl(client) && !hasVariable()) {
             Stream.of("leasehold.url", "leasehold.store").filter(environment::containsProperty).findFirst().ifPresent(
-                    property -> Reports.ofDeclaration(IgnoredStoreWarning.class, "ignored-store",
-                            Mistakes.isStrict(client) || Reports.isStrict(environment),
+                    property -> Reports.refuse("ignored-store",
                             Map.of("setting", property, "name", name, "store", client.store())));
         }
         return bean;
