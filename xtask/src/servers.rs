@@ -38,6 +38,11 @@ pub(crate) fn newer_node(target: &Path) -> Result<PathBuf> {
     Ok(conda::provide(&target.join("servers"), &["nodejs=24"])?.join("node"))
 }
 
+/// Returns the path of the newest Python that the package is tested on.
+pub(crate) fn newer_python(target: &Path) -> Result<PathBuf> {
+    Ok(conda::provide(&target.join("servers"), &["python=3.14"])?.join("python3"))
+}
+
 /// The result of providing programs for tests.
 #[derive(Debug, Default)]
 pub(crate) struct Tools {

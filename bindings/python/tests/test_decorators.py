@@ -15,15 +15,15 @@ from conftest import call_asgi
 import leasehold
 
 FORMS = {
-    "lock": lambda client, name: client.lock(name),
-    "scope": lambda client, name: client.scope().lock(name),
-    "read": lambda client, name: client.rwlock(name).read(),
-    "write": lambda client, name: client.rwlock(name).write(),
-    "semaphore": lambda client, name: client.semaphore(name, 2),
-    "lock_all": lambda client, name: client.lock_all(name),
-    "job": lambda client, name: client.job(name),
-    "keyed job": lambda client, name: client.job(name, key="k"),
-    "periodic job": lambda client, name: client.job(name, period="daily"),
+    "lock": lambda client, name, **options: client.lock(name, **options),
+    "scope": lambda client, name, **options: client.scope().lock(name, **options),
+    "read": lambda client, name, **options: client.rwlock(name, **options).read(),
+    "write": lambda client, name, **options: client.rwlock(name).write(**options),
+    "semaphore": lambda client, name, **options: client.semaphore(name, 2, **options),
+    "lock_all": lambda client, name, **options: client.lock_all(name, **options),
+    "job": lambda client, name, **options: client.job(name, **options),
+    "keyed job": lambda client, name, **options: client.job(name, key="k", **options),
+    "periodic job": lambda client, name, **options: client.job(name, period="daily", **options),
 }
 
 
@@ -175,29 +175,27 @@ def test_celery_can_store_every_outcome(client, other):
 
 @pytest.mark.parametrize("form", FORMS)
 @pytest.mark.parametrize("name", ["welcome:{user}", "welcome:%(user)s"])
-def test_a_template_warns_and_keeps_its_key(client, caplog, form, name):
+def test_a_template_is_refused_unless_it_is_verbatim(client, form, name):
     held = []
     FORMS[form](client, "welcome:{tag}")(lambda user: None)
-    assert not caplog.records
-    welcome = FORMS[form](client, name)(lambda user: held.extend(client.list()))
-    assert "write `lambda user: f'welcome:{user}'`" in caplog.text
-    welcome("ann")
+    with pytest.raises(leasehold.ConfigError, match=r"write `lambda user: f'welcome:\{user\}'`.*verbatim"):
+        FORMS[form](client, name)(lambda user: None)
+    FORMS[form](client, name, verbatim=True)(lambda user: held.extend(client.list()))("ann")
     assert held == [name]
 
 
 @pytest.mark.parametrize("form", ["lock", "job"])
-def test_a_decorator_above_a_task_or_a_context_manager_warns(client, app, caplog, form):
-    @FORMS[form](client, "x")
-    @app.task
-    def report():
-        pass
+def test_a_decorator_above_a_task_or_a_context_manager_is_refused(client, app, form):
+    with pytest.raises(leasehold.ConfigError, match=r"report runs without its lock.*below the task decorator"):
 
-    @FORMS[form](client, "x")
-    @contextlib.contextmanager
-    def session():
-        yield
+        @FORMS[form](client, "x")
+        @app.task
+        def report():
+            pass
 
-    session()
-    task, manager = caplog.messages
-    assert task.startswith("report runs without its lock") and "put Leasehold's decorator below" in task
-    assert "session runs without its lock; take the lock inside it" in manager
+    with pytest.raises(leasehold.ConfigError, match="session runs without its lock; take the lock inside it"):
+
+        @FORMS[form](client, "x")
+        @contextlib.contextmanager
+        def session():
+            yield

@@ -283,9 +283,9 @@ def test_a_token_from_another_process_fences_one_transaction(bank, name):
     assert balance(bank) == 1
 
 
-def test_a_fence_does_not_keep_a_dropped_lease(client, bank, name):
+def test_a_fence_does_not_keep_the_lease_of_a_dropped_block(client, bank, name):
     with orm.Session(bank) as session:
-        leasehold.fence(session, client.lock(name).acquire())
+        leasehold.fence(session, client.lock(name).__enter__())
         session.commit()
         gc.collect()
         client.lock(name).acquire(TIMEOUT).release()

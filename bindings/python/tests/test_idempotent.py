@@ -33,7 +33,7 @@ def test_a_decorator_computes_the_key_and_the_fingerprint(client):
     @client.idempotent(lambda order: f"charge:{order.id}", fingerprint=lambda order: order.total, remember="1h")
     def charge(order, note=""):
         charged.append(order.id)
-        return {"id": len(charged), "lines": (1, 2), 3: None}
+        return {"id": len(charged), "lines": (1, 2), "3": None}
 
     first = charge(Order(1, decimal.Decimal("49.90")))
     assert first == {"id": 1, "lines": [1, 2], "3": None}

@@ -127,8 +127,13 @@ async def test_the_model_is_read_before_the_commit_expires_the_object(way):
 def test_a_value_of_one_type_of_a_union_is_not_stored_as_another():
     accounts = [Account(id=1, secret="pin")]
     client = Sim().client()
-    assert client.idempotent("k", codec=list[Receipt] | list[Account]).run(lambda: accounts) is accounts
-    assert client.idempotent("k").run(pytest.fail) == [{"id": 1, "secret": "pin"}]
+    call = client.idempotent("k", codec=list[Slip] | list[Account])
+    assert call.run(lambda: accounts) is accounts
+    assert call.run(pytest.fail) == accounts
+    ambiguous = client.idempotent("other", codec=list[Receipt] | list[Account])
+    assert ambiguous.run(lambda: accounts) is accounts
+    with pytest.raises(ResultUnavailable):
+        ambiguous.run(pytest.fail)
 
 
 class Table(sqlmodel.SQLModel, registry=orm.registry()):

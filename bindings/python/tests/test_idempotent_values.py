@@ -113,8 +113,8 @@ def test_a_repeat_gets_the_declared_type(client, caplog, value, annotation, data
     ("value", "annotation"),
     [
         ((1, 2), tuple[int, int]),
-        ({1: 2}, dict[int, int]),
-        (Colour.RED, Colour),
+        ({"1": 2}, dict[int, int]),
+        ("red", Colour),
         ({"receiptId": str(ID), "total": "1"}, Receipt),
         ([{"amount": 1}], list[Cents]),
         ("49.90", Decimal),
@@ -155,21 +155,6 @@ def test_a_result_without_a_type_names_the_remedy(client, caplog):
         stored(client)
 
 
-def test_a_result_that_its_type_does_not_restore_warns(client, caplog):
-    value = {"secret": Decimal(1)}
-    work = client.idempotent("k")(returning(value, dict[str, Any]))
-    assert work() is value
-    assert "repeated calls of returning.<locals>.work will not get a dict that equals" in caplog.text
-    assert work() == {"secret": "1"}
-    assert "secret" not in caplog.text
-
-
-def test_an_earlier_result_that_does_not_fit_the_annotation_is_still_returned(client, caplog):
-    client.idempotent("k").run(dict, old=1)
-    assert client.idempotent("k").run(returning(None, Receipt)) == {"old": 1}
-    assert "does not fit the return annotation" in caplog.text
-
-
 @pytest.mark.parametrize(
     ("first", "equal", "different"),
     [
@@ -201,14 +186,24 @@ def test_the_released_form_of_a_fingerprint_still_matches(client):
         assert [client.idempotent(key, fingerprint=each).run(order.index, each) for each in order] == [0, 0]
 
 
-def test_only_a_computed_none_warns_as_a_fingerprint(client, caplog):
+@pytest.mark.parametrize("is_computed", [False, True])
+@pytest.mark.parametrize(
+    ("first", "other"), [(None, "SALE"), ("SALE", None), (None, "None"), (None, "null"), (None, "")]
+)
+def test_none_is_a_fingerprint_of_its_own(client, caplog, is_computed, first, other):
     def pay(coupon):
-        return coupon
+        fingerprint = (lambda coupon: coupon) if is_computed else coupon
+        return client.idempotent("k", fingerprint=fingerprint).run(lambda coupon: [coupon], coupon)
 
-    assert client.idempotent("k", fingerprint=None).run(pay, 1) == 1
+    assert pay(first) == pay(first) == stored(client) == [first]
+    with pytest.raises(FingerprintMismatch):
+        pay(other)
     assert not caplog.records
-    assert client.idempotent("k", fingerprint=lambda coupon: coupon).run(pay, None) == 1
-    assert "pay is None, which matches every request" in caplog.text
+
+
+def test_a_result_without_a_fingerprint_matches_none(client):
+    client.idempotent("k").run(int)
+    assert client.idempotent("k", fingerprint=None).run(pytest.fail) == 0
 
 
 def charge(user, order):
@@ -220,31 +215,61 @@ def refund(user, order):
 
 
 @pytest.mark.parametrize("keys", [["k"] * 2, ["o:{order}".format] * 2, [lambda order: f"o:{order}" for _ in "12"]])
-def test_two_decorators_with_one_key_warn_at_the_start(client, caplog, keys):
-    client.idempotent(keys[0])(charge)
-    client.idempotent(keys[1])(refund)
-    assert "charge and refund use the same key" in caplog.text
+def test_two_decorators_with_one_key_are_refused_unless_it_is_verbatim(client, keys):
+    first = client.idempotent(keys[0])(charge)
+    with pytest.raises(leasehold.ConfigError, match=r"charge.*refund|refund.*charge") as refused:
+        client.idempotent(keys[1])(refund)
+    assert refused.value.code == "LH0502"
+    assert first(1, 2) == client.idempotent(keys[1], verbatim=True)(refund)(1, 2) == "charged"
 
 
-def test_two_functions_that_compute_one_key_warn(client, caplog):
-    assert client.idempotent(lambda order: f"o:{order}").run(charge, 1, 2) == "charged"
+def test_a_key_from_a_variable_of_each_module_is_not_shared(client):
+    for work in [charge, refund]:
+        key = eval("lambda order: f'{PREFIX}:{order}'", {"PREFIX": work.__name__})
+        assert client.idempotent(key)(work)(1, 2) == work(1, 2)
+
+
+def test_any_function_may_run_with_a_key(client, caplog):
+    assert client.idempotent(lambda order: f"o:{order}")(charge)(1, 2) == "charged"
+    assert client.idempotent("o:2").run(charge, 1, 2) == "charged"
     assert client.idempotent("o:2").run(functools.partial(refund, 1, 2)) == "charged"
-    assert "charge and refund use the same key" in caplog.text
+    assert client.idempotent(lambda user, order: f"c:{user}{order}")(charge)(7, 21) == "charged"
+    assert not caplog.records
 
 
 @pytest.mark.parametrize(
-    ("key", "order", "warning"),
+    ("key", "order"),
     [
-        (lambda user, order: f"charge:{user}:{order}", None, "a key of charge has a part that is None or empty"),
-        (lambda user, order: f"charge:{user}:{order}", "", "a key of charge has a part that is None or empty"),
-        ("charge:7:None", None, "a key of charge has a part that is None or empty"),
-        (lambda user, order: f"charge:{user + order}", 2, "the key of charge adds or joins two arguments"),
-        ("charge:{user}{order}".format, "21", "the key of charge adds or joins two arguments"),
+        (lambda user, order: f"charge:{user}:{order}", None),
+        (lambda user, order: f"charge:{user}:{order}", ""),
+        ("charge:7:None", None),
     ],
 )
-def test_a_key_that_merges_requests_warns(client, caplog, key, order, warning):
-    assert client.idempotent(key)(charge)(7, order) == "charged"
-    assert warning in caplog.text
+def test_a_key_with_an_absent_part_is_refused_unless_it_is_verbatim(client, key, order):
+    for _ in range(2):
+        with pytest.raises(leasehold.ConfigError, match="LH0501"):
+            client.idempotent(key).run(lambda user, order: pytest.fail("it ran"), 7, order)
+    assert client.idempotent(key, verbatim=True)(charge)(7, order) == "charged"
+    assert client.idempotent(f"charge:7:{order}").forget()
+
+
+def test_a_key_with_the_address_of_an_object_is_refused(client):
+    with pytest.raises(ValueError, match="differs in each process"):
+        client.idempotent(f"charge:{object()}").run_with_lease(pytest.fail)
+
+
+@pytest.mark.parametrize(
+    ("name", "options"),
+    [
+        (lambda order: f"mail:{order}", {"key": "first"}),
+        (lambda order: f"mail:{order}", {"period": "daily"}),
+        ("mail", {"key": "order:None"}),
+    ],
+)
+def test_a_job_that_is_done_for_an_absent_value_is_refused_unless_it_is_verbatim(client, name, options):
+    with pytest.raises(leasehold.ConfigError, match="LH0501"):
+        client.job(name, **options).run(charge, 7, None)
+    assert client.job(name, verbatim=True, **options).run(charge, 7, None) == leasehold.Ran("charged")
 
 
 def test_sound_keys_do_not_warn(client, caplog):

@@ -1,5 +1,8 @@
 """The blocking API."""
 
+import asyncio
+import contextvars
+import gc
 import os
 import sys
 import threading
@@ -66,10 +69,18 @@ def test_another_thread_may_release_a_lease_or_leave_its_block(client):
     assert is_free(client, "x")
 
 
-def test_a_dropped_lease_is_released_with_a_warning(client, caplog):
-    client.lock("dropped").acquire()
-    until(lambda: is_free(client, "dropped"))
-    until(lambda: "keep it in a variable name=dropped" in caplog.text)
+def test_a_dropped_lease_is_renewed_with_a_warning(leasehold_sim, caplog):
+    client = leasehold_sim.client()
+    client.lock("released").acquire().release()
+    assert not caplog.records
+    client.lock("acquired").acquire()
+    client.lock("tried").try_acquire()
+    client.take_over(client.lock("received").acquire().export()).acquire()
+    asyncio.run(leasehold_sim.aio_client().lock("awaited").acquire())
+    gc.collect()
+    leasehold_sim.advance("2m")
+    assert client.list() == ["acquired", "awaited", "received", "tried"]
+    assert caplog.text.count("LH0589") == 4
 
 
 def test_releasing_inside_the_block_and_with_a_cooldown(client):
@@ -109,6 +120,38 @@ def test_a_scope_is_reentrant(client, other):
         assert client.lock("customer:7").try_acquire() is None
     assert client.scope() is not scope
     assert is_free(client, "customer:7")
+
+
+def test_a_thread_or_task_does_not_inherit_a_scope(leasehold_sim):
+    client = leasehold_sim.client()
+    aio = leasehold_sim.aio_client()
+
+    async def try_in_task():
+        return await aio.scope().lock("y").try_acquire()
+
+    async def main():
+        async with aio.scope() as scope, scope.lock("y"):
+            assert await asyncio.create_task(try_in_task()) is None
+            await (await try_in_task()).release()
+
+    asyncio.run(main())
+    with client.scope() as scope, scope.lock("x"), ThreadPoolExecutor() as pool:
+        inner = pool.submit(contextvars.copy_context().run, client.scope).result()
+        assert inner.lock("x").try_acquire() is None
+
+
+def test_a_task_does_not_wait_forever_for_the_scope_that_awaits_it(url):
+    client = leasehold.aio.Client(url)
+
+    async def inner():
+        await client.scope().lock("x", ttl="1s").acquire()
+
+    async def main():
+        async with client.scope() as scope, scope.lock("x"):
+            await asyncio.wait_for(asyncio.create_task(inner()), TIMEOUT)
+
+    with pytest.raises(leasehold.TimedOut):
+        asyncio.run(main())
 
 
 def test_readers_share_and_a_writer_does_not(client, other):

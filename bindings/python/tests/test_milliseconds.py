@@ -63,6 +63,26 @@ def test_the_warning_names_a_fix_that_works(client, caplog, option, value, meani
     assert leasehold._native.seconds(fix) == pytest.approx(float(value) / 1000)
 
 
+@pytest.mark.parametrize(("value", "fix"), [(30, "30s"), (0.5, "500ms"), (1440, "1440s"), (600_000, "600000s")])
+def test_a_bare_number_that_could_repeat_work_is_refused(client, value, fix):
+    uses = [
+        lambda value: client.idempotent("pay", remember=value),
+        lambda value: client.job("report", key="k", remember=value),
+        lambda value: client.job("report", at_least=value),
+        lambda value: client.lock("report", at_least=value),
+    ]
+    for use in uses:
+        with pytest.raises(leasehold.ConfigError, match=f'write "{fix}".*LH0531'):
+            use(value)
+        use(fix)
+
+
+def test_a_bare_cooldown_is_logged_and_does_not_fail_the_release(client, caplog):
+    client.lock("report").acquire().release(cooldown=600)
+    assert "LH0531" in caplog.text
+    assert 0 < client.inspect("report").cooldown.left <= 600
+
+
 def test_usual_seconds_and_values_with_a_unit_are_quiet(client, caplog):
     for value in [30, 0.5, 900, 1800, 3600, 7200, "30000s", timedelta(seconds=30000), None]:
         client.lock("order", ttl=value, wait=value)
@@ -89,7 +109,7 @@ def test_every_option_that_is_a_duration_is_checked(module, url, caplog):
         # The next test covers `max_idle`, which needs `db`.
         durations = [name for name in durations if name != "max_idle"]
         caplog.clear()
-        describe(**dict.fromkeys(durations, 5000))
+        describe(**dict.fromkeys(durations, 18_000))
         assert reported(caplog) == durations
 
 
@@ -101,7 +121,7 @@ def test_the_arguments_of_blocking_methods_are_checked(url, caplog):
         lease = client.lock("a", ttl="3h").acquire(wait=5000)
         lease.ensure(5000)
         lease.set_deadline(5000)
-        client.take_over(lease.export(within=5000)).acquire().release(cooldown=5000)
+        client.take_over(lease.export(within=5000)).acquire().release(cooldown=18_000)
         client.job("b", period="daily").schedule(print, catch_up=5000, stop_grace=5000, stop=stopped)
         term = client.election("c", ttl=5000).campaign()
         term.resign()
@@ -118,7 +138,7 @@ def test_the_arguments_of_asyncio_methods_are_checked(url, caplog):
             lease = await client.lock("a", ttl="3h").acquire(wait=5000)
             await lease.ensure(5000)
             received = await client.take_over(await lease.export(within=5000)).acquire()
-            await received.release(cooldown=5000)
+            await received.release(cooldown=18_000)
             schedule = client.job("b", period="daily").schedule(main, catch_up=5000, stop_grace=5000, stop=stopped)
             await asyncio.create_task(schedule)
             term = await client.election("c", ttl=5000).campaign()

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 
 import pytest
 import sqlalchemy
@@ -12,7 +13,7 @@ from conftest import output, until
 import leasehold
 
 
-def test_a_dropped_term_warns(url, client, caplog):
+def test_a_dropped_term_lasts_and_warns(url, client, caplog):
     for _ in client.election("kept"):
         break
     client.election("kept").campaign().resign()
@@ -22,8 +23,9 @@ def test_a_dropped_term_warns(url, client, caplog):
         await leasehold.aio.Client(url).election("async").campaign()
 
     asyncio.run(main())
-    until(lambda: "name=blocking" in caplog.text and "name=async" in caplog.text)
-    assert caplog.text.count("write `term = election.campaign()`") == 2
+    gc.collect()
+    assert client.list() == ["async", "blocking"]
+    assert caplog.text.count("LH0589") == 2
 
 
 def test_releasing_the_lease_of_a_job_does_not_repeat_it(url, client, caplog):

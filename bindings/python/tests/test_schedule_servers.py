@@ -108,15 +108,16 @@ def test_a_forked_copy_of_a_greenlet_leaves_the_schedule_to_its_parent(python):
 
 
 @pytest.mark.parametrize(
-    ("has_threads", "options", "is_logged"), [(0, [], True), (1, [], False), (0, ["gevent"], False)]
+    ("has_threads", "options", "is_refused"), [(0, [], True), (1, [], False), (0, ["gevent"], False)]
 )
-def test_uwsgi_without_threads_is_reported(client, monkeypatch, caplog, has_threads, options, is_logged):
+def test_uwsgi_without_threads_is_refused(client, monkeypatch, caplog, has_threads, options, is_refused):
     monkeypatch.setitem(sys.modules, "uwsgi", types.SimpleNamespace(has_threads=has_threads, opt=options))
     stop = threading.Event()
     stop.set()
     with ThreadPoolExecutor() as pool:
-        pool.submit(client.job("a", period="daily").schedule, print, stop=stop).result(TIMEOUT)
-    assert ("--enable-threads" in caplog.text) == is_logged
+        error = pool.submit(client.job("a", period="daily").schedule, print, stop=stop).exception(TIMEOUT)
+    assert getattr(error, "code", error) == ("LH0590" if is_refused else None)
+    assert ("--enable-threads" in caplog.text) == is_refused
 
 
 def test_an_error_that_ends_a_task_is_logged_before_it_is_awaited(url, caplog):

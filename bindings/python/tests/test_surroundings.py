@@ -147,7 +147,7 @@ def test_eventlet(python, patch):
                 print(name)
         for thread in [eventlet.spawn(work, name) for name in "ab"]:
             thread.wait()
-        client.lock("dropped").acquire()
+        client.lock("dropped").__enter__()
         while not records:
             eventlet.sleep(0.01)
     """
@@ -186,7 +186,7 @@ def test_an_anyio_cancellation_releases_without_a_warning(url, client, caplog):
     anyio.run(main)
     gc.collect()
     until(lambda: not client.list())
-    client.lock("last").acquire()
+    client.lock("last").__enter__()
     until(lambda: "name=last" in caplog.text)
     assert caplog.text.count("garbage collected") == 1
 
@@ -209,7 +209,7 @@ def test_a_client_works_in_an_exit_hook_and_in_a_thread_that_outlives_main(pytho
     assert output(python(script)) == ["Ran(value=0)"] * 3
 
 
-def test_a_block_and_a_job_keep_their_leases_after_close(leasehold_sim):
+def test_every_lease_is_renewed_after_close(leasehold_sim):
     client, other = leasehold_sim.client(), leasehold_sim.client("b")
 
     def work(run):
@@ -219,8 +219,10 @@ def test_a_block_and_a_job_keep_their_leases_after_close(leasehold_sim):
             with pytest.raises(leasehold.ConfigError, match="closed"):
                 client.lock("later").acquire()
             leasehold_sim.advance("1m")
-            assert other.list() == ["block", "job"]
-            assert (run.state, lease.state, manual.state, term.leading) == ("held", "held", "lost", False)
+            assert other.list() == ["block", "e", "job", "manual"]
+            assert (run.state, lease.state, manual.state, term.leading) == ("held", "held", "held", False)
+            manual.release()
+            term.resign()
 
     assert client.job("job", key="k", ttl="10s").run_with_lease(work) == leasehold.Ran(None)
     assert other.list() == []

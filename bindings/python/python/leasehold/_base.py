@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import os
 import sys
-import weakref
+import threading
 from collections.abc import Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta, timezone
 from functools import cached_property
-from typing import TYPE_CHECKING, Literal, TypeAlias, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypedDict
 
 from leasehold import _grants, _milliseconds, _native, _transactions
 from leasehold._blocks import Blocks, exit_method
-from leasehold._event_loops import check_abandoned_thread
+from leasehold._event_loops import check_abandoned_thread, current_task
 from leasehold._keys import KeyUses
 from leasehold._missing_url import MissingUrl, marks_missing_url
 from leasehold._mistakes import report
@@ -31,9 +31,10 @@ Duration: TypeAlias = str | float | timedelta
 """Text with a unit such as ``"30s"`` or ``"1h30m"``, a `timedelta`, or a number of seconds.
 
 A number that looks like milliseconds, such as 30000, still means seconds, and logs a warning once for each line.
+`remember` and `at_least` refuse a number unless it is whole hours, such as 86400, because 30 may be meant as days.
 """
 
-_H = TypeVar("_H", _native.Lease, _native.Term)
+_DEFAULT_TTL = "30s"
 
 
 class LockOptions(TypedDict, total=False):
@@ -47,6 +48,7 @@ class LockOptions(TypedDict, total=False):
         max_hold: The time after which the lease is no longer renewed, and is reported lost.
         at_least: How long after the acquire the lock stays unavailable, even if it is released sooner.
         release_in_background: Whether a release returns without waiting for the store.
+        verbatim: Whether to keep a name that looks like a template of the decorated function's parameters.
         db: The connection or session that the work writes with, or a function that returns it from the parameters of
             the work. The block runs in a fenced transaction, which a loss rolls back. It needs one holder.
         max_idle: How long that transaction may be idle between two statements before the database ends it. The default
@@ -60,6 +62,7 @@ class LockOptions(TypedDict, total=False):
     max_hold: Duration | None
     at_least: Duration | None
     release_in_background: bool
+    verbatim: bool
     db: OfParameters[object] | object
     max_idle: Duration | None
 
@@ -107,25 +110,7 @@ class BaseClient:
 
     @cached_property
     def _key_uses(self) -> KeyUses:
-        return KeyUses(is_strict=self._client.strict)
-
-
-_outside_blocks: dict[weakref.ref[_native.Lease | _native.Term], _native.Client] = {}
-"""The leases and terms of which no block or loop shows how long they are in use, with their clients."""
-
-
-def outside_block(client: _native.Client, held: _H) -> _H:
-    """Marks a lease or term as one that `close` leaves to its TTL."""
-    _outside_blocks[weakref.ref(held, _outside_blocks.pop)] = client
-    return held
-
-
-def start_close(client: _native.Client) -> _native.Call[None]:
-    """Starts to close a client. Its blocks and jobs keep their leases until they end."""
-    for reference, owner in _outside_blocks.copy().items():
-        if owner is client and (held := reference()) is not None:
-            held.let_expire()
-    return client.close()
+        return KeyUses()
 
 
 def _leave_block(lease: Held) -> list[_native.Lease]:
@@ -189,7 +174,7 @@ def semaphore_size(permits: int) -> int:
 class Held:
     """The state of one lease or of several."""
 
-    __slots__ = ("_block", "_native")
+    __slots__ = ("__weakref__", "_block", "_native")
 
     def __init__(self, native: _native.Lease) -> None:
         self._native = native
@@ -352,26 +337,44 @@ class _ScopeBlock:
 
     scope: BaseScope | None
     """`None` once it has ended."""
+    thread: int
+    task: object
 
 
 _scope_blocks: ContextVar[tuple[_ScopeBlock, ...]] = ContextVar("leasehold_scopes", default=())
 
 
 class BaseScope:
-    """A scope, which is its client's current one inside a `with` block."""
+    """A scope, which is its client's current one for the thread or task that is inside its `with` block."""
 
     def __init__(self, client: _native.Client, label: str) -> None:
         self._client = client
+        self._around: list[_ScopeBlock] = []
+        """The blocks of other threads and tasks that were open in its context. They may be waiting for its owner."""
         self._scope: _native.Scope | None = _native.Scope(check_name(label, "a label"))
         self._blocks: Blocks[_ScopeBlock] = Blocks()
 
     @classmethod
-    def _current(cls, client: _native.Client) -> Self | None:
-        scopes = (block.scope for block in reversed(_scope_blocks.get()))
-        return next((scope for scope in scopes if isinstance(scope, cls) and scope._client is client), None)
+    def _current_or_new(cls, client: _native.Client, label: str) -> Self:
+        """An inherited context proves nothing: a pool or a queue can hand it to the work of another request."""
+        around = []
+        for block in reversed(_scope_blocks.get()):
+            if isinstance(block.scope, cls) and block.scope._client is client:
+                if block.thread == threading.get_ident() and block.task is current_task():
+                    return block.scope
+                around.append(block)
+        scope = cls(client, label)
+        scope._around = around
+        return scope
+
+    def _limit_wait(self, options: dict[str, Any]) -> None:
+        """Keeps a thread or task from waiting forever for a lock of the scope that has started it."""
+        if options.get("wait") is None and any(block.scope is not None for block in self._around):
+            ttl = options.get("ttl") or _DEFAULT_TTL
+            options["wait"] = timedelta(seconds=2 * _native.seconds(ttl))
 
     def __enter__(self) -> Self:
-        block = _ScopeBlock(self)
+        block = _ScopeBlock(self, threading.get_ident(), current_task())
         self._blocks.enter(block)
         _scope_blocks.set((*(outer for outer in _scope_blocks.get() if outer.scope is not None), block))
         return self
@@ -380,6 +383,7 @@ class BaseScope:
     def __exit__(self, *_: object) -> None:
         for block in self._blocks.exit(self._blocks.find()):
             block.scope = None
+            block.task = None
 
 
 def report_unmatched_exit(leases: Iterable[Held | None], body_error: BaseException | None) -> None:

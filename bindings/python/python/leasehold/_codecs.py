@@ -8,7 +8,6 @@ import datetime
 import decimal
 import enum
 import functools
-import inspect
 import json
 import types
 import typing
@@ -17,7 +16,7 @@ from collections import abc
 from collections.abc import Callable
 from typing import Any
 
-from leasehold import _models, _signals
+from leasehold import _annotations, _copies, _models, _signals
 from leasehold._functions import once_per_function
 from leasehold._mistakes import Moment, report
 from leasehold._names import label
@@ -47,6 +46,7 @@ _COLLECTIONS: dict[object, Callable[[Any], object]] = {
     abc.Collection: list,
     abc.Iterable: list,
 }
+_MAPPINGS = (dict, abc.Mapping, abc.MutableMapping)
 _ENCODER = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False)
 _DECODER = json.JSONDecoder()
 _VERBATIM = ("{ ", "[ ", '"\\u00')
@@ -68,12 +68,18 @@ class _Annotation:
 
     @functools.cached_property
     def names_class(self) -> bool:
-        return _names_class(self.kind, [])
+        """Whether it has a part that `json.dumps` refuses."""
+        return _has_part(self.kind, _is_refused, [])
+
+    @functools.cached_property
+    def converts(self) -> bool:
+        """Whether it has a part that `json.dumps` refuses or changes."""
+        return self.names_class or _has_part(self.kind, _is_changed, [])
 
     def keeps(self, data: object) -> bool:
         """Returns whether a replay would give this plain data as it is."""
         try:
-            return not self.names_class or repr(_from_data(data, self.kind)) == repr(data)
+            return not self.converts or repr(_from_data(data, self.kind)) == repr(data)
         except Exception as error:
             _signals.pass_on(error)
             return False
@@ -102,74 +108,76 @@ class Codec:
         return self._annotation.kind if self._option is None else self._option
 
     def encode(self, value: object, moment: Moment) -> tuple[object, str | None]:
-        """Returns what the first caller gets, and the JSON if there is any. Messages could quote the value."""
-        kind = type(value).__name__
+        """Returns what the first caller gets, and the JSON if that has all of it. Messages could quote the value."""
         try:
-            if not isinstance(self._option, tuple) and (plain := self._encode_plain(value)) is not None:
-                return plain
-            if (declared := self._encode_as_declared(value)) is not None:
-                return value, declared
-            text = self._encode_typed(value)
+            if (encoded := self._encode(value)) is not None:
+                return encoded
+            cause = "its JSON would not give an equal copy"
+            advice = (
+                "return it without secrets, hidden fields and keys that are not text, or give its exact type as a "
+                "return annotation or as `codec=`"
+            )
         except Exception as error:
             _signals.pass_on(error)
             cause = f"it is not JSON ({type(error).__name__})"
-        else:
-            if not self._restores(text, value):
-                name = label(self._work)
-                advice = "correct its return annotation, or pass `codec=`"
-                report("changed-result", moment, f"{name} {kind}", name=name, type=kind, advice=advice)
-            return value, text
-        advice = "return plain data, or give its type as a return annotation or as `codec=`"
-        report("unencodable-result", moment, None, name=label(self._work), type=kind, cause=cause, advice=advice)
+            advice = "return plain data, or give its type as a return annotation or as `codec=`"
+        details = {"name": label(self._work), "type": type(value).__name__, "cause": cause, "advice": advice}
+        report("unencodable-result", moment, None, is_strict=False, **details)
         return value, None
+
+    def _encode(self, value: object) -> tuple[object, str] | None:
+        """Returns `None` if a repeat would get something else."""
+        if isinstance(self._option, tuple):
+            text = _dumps(self._option[0](value))
+            return (value, text) if self._decodes_to(text, value) else None
+        try:
+            text = _dumps(value)
+        except TypeError:
+            if not self.has_declared_type:
+                raise
+            return self._encode_as_declared(value)
+        data, _ = _DECODER.raw_decode(text)
+        if _copies.is_plain(value):
+            if self._option is not None and self._decodes_to(text, value):
+                return value, text
+            return data, self._as_plain(data, text)
+        if self.has_declared_type and (declared := self._encode_as_declared(value)) is not None:
+            return declared
+        # A subclass such as `OrderedDict` may have nothing but its items.
+        return (value, self._as_plain(data, text)) if _copies.is_complete(data, value) else None
 
     @property
     def has_declared_type(self) -> bool:
         """Whether an annotation or `codec` names the type of the result."""
         return not isinstance(self._option, tuple) and self._type is not Any
 
-    def _encode_as_declared(self, value: object) -> str | None:
-        """Encodes another object that has the fields of the declared model. A repeat then gets that model."""
-        try:
-            if not self.has_declared_type or (applied := _models.apply(self._type, value)) is value:
-                return None
-            text = _dumps(_to_data(applied))
-            self._convert(json.loads(text))
+    def _encode_as_declared(self, value: object) -> tuple[object, str] | None:
+        """Encodes an instance of the declared type, or another object with its fields. A repeat gets that type."""
+        applied = _models.apply(self._type, value)
+        text = _dumps(_to_data(applied))
+        return (value, text) if self._restores(text, applied, may_convert=applied is not value) else None
+
+    def _as_plain(self, data: object, text: str) -> str:
+        """A function may return a dict where its annotation names a model, as FastAPI allows."""
+        if self._option is not None or self._annotation.keeps(data):
             return text
+        return _verbatim(data, text) or text
+
+    def _restores(self, text: str, value: object, *, may_convert: bool = False) -> bool:
+        try:
+            return _copies.is_complete(self.decode(text), value, may_convert=may_convert)
         except Exception as error:
             _signals.pass_on(error)
-            return None
+            return False
 
-    def _encode_plain(self, value: object) -> tuple[object, str] | None:
-        """Returns `None` if the value is not plain data."""
+    def _decodes_to(self, text: str, value: object) -> bool:
+        """With `codec`, the program has chosen the stored form, so the class decides what is equal."""
         try:
-            text = _dumps(value)
-        except TypeError:
-            return None
-        data, _ = _DECODER.raw_decode(text)
-        if self._option is not None:
-            return (value if self._restores(text, value) else data), text
-        # A function may return a dict where its annotation names a model, as FastAPI allows.
-        if not self._annotation.keeps(data):
-            if isinstance(data, dict | list):
-                text = f"{text[0]} {text[1:]}"
-            elif isinstance(data, str) and data[:1].isascii() and text[1] not in '"\\':
-                text = f'"\\u{ord(text[1]):04x}{text[2:]}'
-        return data, text
-
-    def _encode_typed(self, value: object) -> str:
-        if isinstance(self._option, tuple):
-            return _dumps(self._option[0](value))
-        if self._type is Any:
-            raise TypeError
-        return _dumps(_to_data(value))
-
-    def _restores(self, text: str, value: object) -> bool:
-        try:
-            restored = self._convert(json.loads(text))
-            if type(restored) is type(value) and type(value).__eq__ is object.__eq__:
+            restored = self.decode(text)
+            has_identity_only = type(restored) is type(value) and type(value).__eq__ is object.__eq__
+            if has_identity_only and isinstance(self._option, tuple):
                 # No two instances of this class are equal.
-                return self._encode_typed(restored) == text
+                return _dumps(self._option[0](restored)) == text
             return bool(restored == value)
         except Exception as error:
             _signals.pass_on(error)
@@ -179,21 +187,29 @@ class Codec:
         return self._option[1](data) if isinstance(self._option, tuple) else _from_data(data, self._type)
 
     def decode(self, text: str) -> object:
-        """Returns what a later caller gets. Raises if the JSON is unreadable, or does not fit the option `codec`."""
+        """Returns what a later caller gets. Raises if the JSON is unreadable, or does not fit the declared type."""
         data = json.loads(text)
         if self._option is not None:
             return self._convert(data)
-        if text.startswith(_VERBATIM) or not self._annotation.names_class:
+        if text.startswith(_VERBATIM) or not self._annotation.converts:
             return data
         try:
             return self._convert(data)
         except Exception as error:
             _signals.pass_on(error)
-            # An earlier version of the program, or another language, may have stored it.
-            if isinstance(data, dict | list | str):
-                name = label(self._work)
-                report("result-of-other-type", "after", name, function=name, declaration="the return annotation")
+            # Plain data without the mark may be the function's own, such as `None`, or 0 for a `Decimal`.
+            if self._annotation.names_class and _verbatim(data, text) is not None:
+                raise
             return data
+
+
+def _verbatim(data: object, text: str) -> str | None:
+    """Marks the JSON of plain data as such, if it has another spelling."""
+    if isinstance(data, dict | list):
+        return f"{text[0]} {text[1:]}"
+    if isinstance(data, str) and data[:1].isascii() and text[1] not in '"\\':
+        return f'"\\u{ord(text[1]):04x}{text[2:]}'
+    return None
 
 
 def _dumps(data: object) -> str:
@@ -205,7 +221,7 @@ def _dumps(data: object) -> str:
 def _annotation_of(work: Any) -> _Annotation:
     try:
         # A `lambda` is often new for each call. A wrapper has attributes, such as `__wrapped__`.
-        if type(work) is types.FunctionType and not vars(work) and "return" not in work.__annotations__:
+        if type(work) is types.FunctionType and not vars(work) and not _annotations.may_declare_result(work):
             return _NO_ANNOTATION
         return _resolve_annotation(work)
     except Exception as error:
@@ -215,41 +231,43 @@ def _annotation_of(work: Any) -> _Annotation:
 
 @once_per_function
 def _resolve_annotation(work: Any) -> _Annotation:
-    """Resolves only the return annotation, since the others may name what is imported only for type checkers."""
-    annotation = inspect.signature(work).return_annotation
-    if annotation is inspect.Signature.empty:
-        return _NO_ANNOTATION
-    function = inspect.unwrap(getattr(work, "func", work))
-    local = inspect.getclosurevars(function).nonlocals if getattr(function, "__closure__", None) else {}
-    holder = types.SimpleNamespace(__annotations__={"return": annotation})
-    kind = typing.get_type_hints(holder, getattr(function, "__globals__", {}), local)["return"]
+    kind = _annotations.result_type(work)
     # The result of a future is what is stored.
     while isinstance(origin := typing.get_origin(kind), type) and (
         issubclass(origin, abc.Awaitable) or hasattr(origin, "add_done_callback")
     ):
         kind = typing.get_args(kind)[-1]
-    return _NO_ANNOTATION if kind is object else _Annotation(kind)
+    return _NO_ANNOTATION if kind is object or kind is Any else _Annotation(kind)
 
 
-def _names_class(kind: Any, seen: list[object]) -> bool:
-    """Returns whether a type has a part that `json.dumps` refuses."""
+def _is_refused(origin: type, arguments: tuple[Any, ...]) -> bool:
+    if issubclass(origin, enum.Enum):
+        return not issubclass(origin, str | int | float)
+    return (
+        origin in (*_PARSERS, set, frozenset, abc.Set) or dataclasses.is_dataclass(origin) or _models.is_model(origin)
+    )
+
+
+def _is_changed(origin: type, arguments: tuple[Any, ...]) -> bool:
+    if origin in _MAPPINGS:
+        return bool(arguments) and arguments[0] not in (str, Any)
+    return issubclass(origin, enum.Enum) or hasattr(origin, "_fields")
+
+
+def _has_part(kind: Any, matches: Callable[[type, tuple[Any, ...]], bool], seen: list[object]) -> bool:
+    """Returns whether a type has a class that `matches`, with its type arguments."""
     if kind in seen:
         return False
     seen.append(kind)
     kind = _models.unaliased(kind)
     origin = typing.get_origin(kind) or kind
-    if not isinstance(origin, type):
-        return any(_names_class(each, seen) for each in typing.get_args(kind))
-    if origin in (*_PARSERS, set, frozenset, abc.Set) or dataclasses.is_dataclass(origin) or _models.is_model(origin):
-        return True
-    if issubclass(origin, enum.Enum):
-        return not issubclass(origin, str | int | float)
-    parts = (
-        _models.hints(origin).values()
-        if _models.has_keys(origin) or hasattr(origin, "_fields")
-        else typing.get_args(kind)
-    )
-    return any(_names_class(each, seen) for each in parts)
+    parts = typing.get_args(kind)
+    if isinstance(origin, type):
+        if matches(origin, parts):
+            return True
+        if _models.has_keys(origin) or hasattr(origin, "_fields"):
+            parts = tuple(_models.hints(origin).values())
+    return any(_has_part(each, matches, seen) for each in parts)
 
 
 def _to_data(value: Any) -> object:
@@ -309,7 +327,7 @@ def _from_data(data: Any, kind: Any) -> object:
         return tuple(_from_data(each, part) for each, part in zip(_expect(data, list), parts, strict=True))
     if origin in _COLLECTIONS:
         return _COLLECTIONS[origin](_from_data(each, parts[0] if parts else Any) for each in _expect(data, list))
-    if origin in (dict, abc.Mapping, abc.MutableMapping):
+    if origin in _MAPPINGS:
         keys, values = parts or (Any, Any)
         return {_from_key(key, keys): _from_data(each, values) for key, each in _expect(data, dict).items()}
     return _from_class(data, origin, parts)

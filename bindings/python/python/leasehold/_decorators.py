@@ -8,6 +8,7 @@ import types
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import TypeVar
 
+from leasehold import _registries
 from leasehold._mistakes import Moment, report
 from leasehold._retries import check_before_each_try
 
@@ -49,24 +50,29 @@ def check_function(function: Callable[..., object], *, is_async: bool) -> None:
         raise TypeError("an `async def` needs a client from `leasehold.aio`")
 
 
-def check_decorated(function: Callable[..., object], *, is_async: bool, is_strict: bool) -> None:
+def check_decorated(function: Callable[..., object], *, is_async: bool) -> None:
     """Also rejects a plain function for an async decorator, because its callers would not await the wrapper."""
     if any(kind.__module__.partition(".")[0] in _TASK_QUEUES for kind in type(function).__mro__):
-        name = getattr(function, "__name__", type(function).__name__)
-        cause = "workers find the task by its name"
-        advice = "put Leasehold's decorator below the task decorator"
-        report("work-without-lock", "before", name, is_strict=is_strict, function=name, cause=cause, advice=advice)
+        _report_order(function, "task", "workers find the task by its name")
+    if (decorator := _registries.decorator_below(function)) is not None:
+        _report_order(function, decorator, f"the {decorator} decorator has registered the function without it")
     if getattr(function, "__code__", None) in _MANAGER_FACTORIES:
-        _report_context_manager(function, "before", is_strict=is_strict)
+        _report_context_manager(function, "before")
     check_function(function, is_async=is_async)
     if is_async and not inspect.iscoroutinefunction(function):
         raise TypeError("a client from `leasehold.aio` decorates only an `async def`")
 
 
-def _report_context_manager(generator: object, moment: Moment, *, is_strict: bool = False) -> None:
+def _report_order(function: object, decorator: str, cause: str) -> None:
+    name = getattr(function, "__name__", type(function).__name__)
+    advice = f"put Leasehold's decorator below the {decorator} decorator"
+    report("work-without-lock", "before", name, function=name, cause=cause, advice=advice)
+
+
+def _report_context_manager(generator: object, moment: Moment) -> None:
     name = f"the context manager {getattr(generator, '__qualname__', '')}"
     advice = "take the lock inside it, in a `with` block"
-    report("work-without-lock", moment, name, is_strict=is_strict, function=name, advice=advice)
+    report("work-without-lock", moment, name, function=name, advice=advice)
 
 
 def check_result(result: _T) -> _T:

@@ -13,6 +13,11 @@ import uuid
 from collections.abc import Mapping
 from typing import Any
 
+from leasehold import _native
+
+NOT_GIVEN = object()
+"""The content of a call without the option, which matches every request."""
+
 _TEXTUAL = (uuid.UUID, datetime.date, datetime.time)
 _ADDRESSES = (ipaddress.IPv4Address, ipaddress.IPv6Address, ipaddress.IPv4Network, ipaddress.IPv6Network)
 _LONGEST_PLAIN_EXPONENT = 1000
@@ -20,8 +25,10 @@ _LONGEST_PLAIN_EXPONENT = 1000
 
 def of(content: object) -> tuple[bytes | None, bytes | None]:
     """Returns the form that every release compares, and a canonical one if that form can mislead."""
-    if content is None:
+    if content is NOT_GIVEN:
         return None, None
+    if content is None:
+        return _native.ABSENT_FINGERPRINT, None
     if isinstance(content, bytes | bytearray):
         return bytes(content), None
     normalizer = _Normalizer()

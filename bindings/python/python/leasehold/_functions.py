@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import inspect
 import weakref
 from collections.abc import Callable, Mapping, Sequence
 from inspect import Parameter
 from types import FunctionType, MethodType
 from typing import Any, TypeVar
+
+from leasehold import _annotations
 
 _T = TypeVar("_T")
 
@@ -39,7 +40,7 @@ class Parameters:
     """The signature of a function, which gives names to the arguments of its calls."""
 
     def __init__(self, function: Callable[..., object]) -> None:
-        self.signature = inspect.signature(function)
+        self.signature = _annotations.signature(function)
         parameters = self.signature.parameters.values()
         self._defaults = {each.name: each.default for each in parameters}
         self._has_variadic = any(each.kind in VARIADIC for each in parameters)

@@ -12,6 +12,7 @@ from leasehold import (
     _codecs,
     _fingerprints,
     _grants,
+    _keys,
     _milliseconds,
     _models,
     _native,
@@ -23,13 +24,12 @@ from leasehold._base import Duration, HeldOne
 from leasehold._db.link import refusal
 from leasehold._db.option import Database, for_calls_of
 from leasehold._keys import KeyUses
-from leasehold._mistakes import Moment, report
+from leasehold._mistakes import Moment
 from leasehold._names import (
     Name,
     Named,
     OfParameters,
     adapt,
-    arguments_for,
     computed_outside_decorator,
     label,
     name_for,
@@ -44,13 +44,15 @@ class IdempotentOptions(TypedDict, total=False):
         fingerprint: What identifies the request's content, or a function that computes it from the parameters of the
             work, as the key may be. The same key with another fingerprint raises `FingerprintMismatch`. It may be
             `bytes`, or JSON data with `Decimal`, `UUID`, dates, enums, dataclasses and Pydantic models. Only a hash is
-            stored.
+            stored. `None` is a value like any other, whereas a call without the option matches every request.
         codec: The type of a result that is not plain JSON data, or a pair of functions that convert it to such data and
             back. The default is the work's return annotation.
         wait: How long to wait for a concurrent caller. The default is twice the TTL, and at least 10 s.
         remember: How long the result is kept. The default is 24 hours. With `db`, it may be ``"forever"``.
         ttl: How long the key's lock outlives a process that dies.
         note: Text that `inspect` and ``leasehold status`` show during the work.
+        verbatim: Whether to keep a key that is refused because it looks wrong: it has `None` or an empty last part,
+            looks like a template, or is also declared for another function.
         db: The connection or session that the work writes with, or a function that returns it from the parameters of
             the work. The result is stored in the work's own transaction, so that commits exactly once.
         max_idle: How long that transaction may be idle between two statements before the database ends it. The default
@@ -63,6 +65,7 @@ class IdempotentOptions(TypedDict, total=False):
     remember: Duration | Literal["forever"] | None
     ttl: Duration | None
     note: str | None
+    verbatim: bool
     db: OfParameters[object] | object
     max_idle: Duration | None
 
@@ -198,9 +201,10 @@ class BaseIdempotent:
         self._key = key
         self._uses = uses
         self._options: dict[str, Any] = dict(options)
-        self._fingerprint: object = self._options.pop("fingerprint", None)
+        self._fingerprint: object = self._options.pop("fingerprint", _fingerprints.NOT_GIVEN)
         self._codec: object = self._options.pop("codec", None)
         _codecs.check(self._codec)
+        self._is_verbatim = _options.take_verbatim(self._options)
         self._is_strict = client.strict
         self._db = Database.take(self._options, is_async=self._is_async, is_strict=self._is_strict)
         if self._db is None:
@@ -220,30 +224,33 @@ class BaseIdempotent:
 
     def _requests_of(self, work: Callable[..., object]) -> Callable[[Sequence[Any], Mapping[str, Any]], Request]:
         """Returns what gives the request for a call. Raises `TypeError` if a function does not fit `work`."""
-        key_for = name_for(self._key, work, is_strict=self._is_strict)
-        arguments_of = arguments_for(self._key, work)
+        key_for = name_for(self._key, work, is_verbatim=self._is_verbatim)
         compute = adapt(self._fingerprint, work) if callable(self._fingerprint) else None
         codec = _codecs.Codec(self._codec, work)
         db_for = for_calls_of(self._db, work)
-        self._uses.declare(self._key, work)
 
         def request_for(args: Sequence[Any], kwargs: Mapping[str, Any]) -> Request:
             content = self._fingerprint if compute is None else compute(args, kwargs)
-            if content is None and compute is not None:
-                advice = "to compare an absent value, put it in a list"
-                details = {"function": label(work), "absent": "None", "advice": advice}
-                report("absent-fingerprint", "before", label(work), is_strict=self._is_strict, **details)
-            request = Request(self, key_for(args, kwargs), content, codec, db_for(args, kwargs))
-            self._uses.check(request.name, work, arguments_of(args, kwargs))
-            return request
+            return Request(self, self._checked(key_for(args, kwargs), work), content, codec, db_for(args, kwargs))
 
         return request_for
+
+    def _declare(self, work: Callable[..., object]) -> Callable[[Sequence[Any], Mapping[str, Any]], Request]:
+        """Like `_requests_of`, for a decorator."""
+        request_for = self._requests_of(work)
+        if not self._is_verbatim:
+            self._uses.declare(self._key, work)
+        return request_for
+
+    def _checked(self, key: str, work: Callable[..., object]) -> str:
+        if not self._is_verbatim:
+            _keys.check(key, label(work))
+        return key
 
     def _fixed_request(self, work: Callable[..., object]) -> Request:
         if callable(self._fingerprint):
             raise TypeError("`run_with_lease` has no arguments to compute a fingerprint from: give its value")
         if not isinstance(self._key, str):
             raise computed_outside_decorator()
-        request = Request(self, self._key, self._fingerprint, _codecs.Codec(self._codec, work), self._db)
-        self._uses.check(request.name, work, [])
-        return request
+        key = self._checked(self._key, work)
+        return Request(self, key, self._fingerprint, _codecs.Codec(self._codec, work), self._db)

@@ -10,7 +10,7 @@ from datetime import timedelta, tzinfo
 from functools import partial
 from typing import Any, Literal, TypedDict
 
-from leasehold import _grants, _milliseconds, _native, _options, _signals, _transactions
+from leasehold import _grants, _keys, _milliseconds, _native, _options, _signals, _transactions
 from leasehold._base import Duration, report_end
 from leasehold._db.option import Database
 from leasehold._event_loops import check_abandoned_thread
@@ -45,6 +45,7 @@ class JobOptions(TypedDict, total=False):
         remember: How long that mark is kept. The default is two periods, or 30 days for a key.
         ttl: How long the job's lock outlives a process that dies.
         note: Text that `inspect` and ``leasehold status`` show during a run.
+        verbatim: Whether to keep a name, key or period that is refused because it looks wrong, such as ``"user:None"``.
         db: The connection or session that the work writes with, or a function that returns it from the parameters of
             the work. A run is a fenced transaction, which also records that the job is done.
         max_idle: How long that transaction may be idle between two statements before the database ends it. The default
@@ -67,6 +68,7 @@ class JobOptions(TypedDict, total=False):
     remember: Duration | None
     ttl: Duration | None
     note: str | None
+    verbatim: bool
     db: OfParameters[object] | object
     max_idle: Duration | None
 
@@ -86,8 +88,24 @@ def describe(
     for option, convert in (("period", _options.period_text), ("tz", _options.zone_name)):
         if option in given:
             given[option] = convert(given[option])
-    named = Named(lambda name: _options.build(partial(_native.Job, client, name), given), name, is_strict=client.strict)
-    return named, db
+    if is_verbatim := _options.take_verbatim(given):
+        given["verbatim"] = True
+
+    def build(name: str) -> _native.Job:
+        job = _options.build(partial(_native.Job, client, name), given)
+        if not is_verbatim:
+            _check_parts(name, given)
+        return job
+
+    return Named(build, name, is_strict=client.strict, is_verbatim=is_verbatim), db
+
+
+def _check_parts(name: str, options: dict[str, Any]) -> None:
+    """A job that is marked as done would skip the work of every other request that lacks the same value."""
+    if (key := options.get("key")) is not None:
+        _keys.check(key, f"the job {name}")
+    if key is not None or options.get("period") is not None:
+        _keys.check(name, f"the job {name}")
 
 
 def _failure(error: BaseException | None) -> str | None:
@@ -164,12 +182,12 @@ def check_start(job: Named[Any], db: Database | None) -> None:
 
 
 def check_threads(job: Named[Any]) -> None:
-    """Reports a schedule whose thread will starve. Without threads, uWSGI keeps the GIL between requests."""
+    """Refuses a schedule whose thread will starve. Without threads, uWSGI keeps the GIL between requests."""
     uwsgi = sys.modules.get("uwsgi")
     is_starved = not getattr(uwsgi, "has_threads", True) and "gevent" not in getattr(uwsgi, "opt", ())
     if is_starved and threading.current_thread() is not threading.main_thread():
         details = {"name": str(job), "cause": "between requests", "advice": "give uWSGI the option --enable-threads"}
-        report("schedule-cannot-fire", "before", None, is_strict=job.is_strict, **details)
+        report("dead-schedule", "before", None, **details)
 
 
 @contextlib.contextmanager

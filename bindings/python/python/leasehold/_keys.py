@@ -1,4 +1,4 @@
-"""Reports idempotency keys that make different requests count as one. The native module has the rules."""
+"""Refuses keys that make different requests count as one. The native module has the rules."""
 
 from __future__ import annotations
 
@@ -6,32 +6,27 @@ from collections.abc import Callable
 
 from leasehold import _native
 from leasehold._mistakes import report
-from leasehold._names import Name, label
+from leasehold._names import Name, check_stable, label
+
+
+def check(key: str, function: str) -> None:
+    """Refuses a key that has an absent part, or the address of an object. A message calls the work `function`."""
+    for mistake, place, details in _native.check_key(check_stable(key), function):
+        report(mistake, "before", place, **details)
 
 
 class KeyUses:
-    """Which function has used each of a client's latest keys."""
+    """The keys that the decorators of one client have declared."""
 
-    def __init__(self, *, is_strict: bool) -> None:
-        self._is_strict = is_strict
-        self._recent = _native.RecentKeys()
+    def __init__(self) -> None:
+        self._declarations = _native.Declarations()
 
     def declare(self, key: Name, work: Callable[..., object]) -> None:
-        """Checks the key of a decorator."""
+        """Refuses a decorator with the keys of another function."""
         if (form := _form_of(key)) is not None:
-            for mistake, place, details in self._recent.check_declaration(form, *_names_of(work)):
-                report(mistake, "before", place, is_strict=self._is_strict, **details)
-
-    def check(self, key: str, work: Callable[..., object], arguments: list[object]) -> None:
-        """Checks the key of a call. `arguments` are those from which it was computed."""
-        for mistake, place, details in self._recent.check_call(key, *_names_of(work), arguments):
-            report(mistake, "before", place, is_strict=self._is_strict, **details)
-
-
-def _names_of(work: Callable[..., object]) -> tuple[str, str]:
-    """Returns what identifies a function, and what a message calls it."""
-    name = label(work)
-    return f"{getattr(work, '__module__', None)} {name}", name
+            identity = f"{getattr(work, '__module__', None)} {label(work)}"
+            for mistake, place, details in self._declarations.check(form, identity, label(work)):
+                report(mistake, "before", place, **details)
 
 
 def _form_of(key: Name) -> str | None:
@@ -45,4 +40,7 @@ def _form_of(key: Name) -> str | None:
     # Without any text, as in `lambda key: key`, the callers choose the prefix.
     if not any(isinstance(each, str) for each in code.co_consts):
         return None
-    return repr((code.co_code, code.co_consts, code.co_names, code.co_varnames))
+    # Two modules may each have their own `PREFIX`.
+    variables = getattr(key, "__globals__", {})
+    values = [value if isinstance(value, str) else id(value) for value in map(variables.get, code.co_names)]
+    return repr((code.co_code, code.co_consts, code.co_names, code.co_varnames, values))

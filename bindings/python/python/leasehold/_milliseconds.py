@@ -1,4 +1,4 @@
-"""Reports a duration that was probably meant in milliseconds, such as `ttl=30000` from Redis's `PX 30000`.
+"""Reports a duration that may be meant in another unit, such as `ttl=30000` from Redis's `PX 30000`.
 
 A bare number always means seconds. The warning is logged, because `warnings.warn` would raise under `-W error`.
 """
@@ -27,6 +27,12 @@ _OPTIONS = _SHORT | {
 }
 """The keys of `LockOptions`, `JobOptions` and the like that are durations."""
 
+_KEEP_FROM_REPEATING = frozenset({"remember", "at_least", "cooldown"})
+"""The options that would repeat work in silence if their number was meant as minutes, hours or days."""
+
+_EXECUTORS = ("asyncio", "concurrent", "threading")
+
+_HOUR = 3600
 _DAY = 86_400
 
 
@@ -38,7 +44,7 @@ def check_options(options: Mapping[str, object], *, is_strict: bool) -> None:
 
 
 def check(option: str, value: Any, *, is_strict: bool = False) -> None:
-    """Reports a value that looks like milliseconds. An invalid value is left to the code that uses it.
+    """Reports a number whose unit is in doubt. An invalid value is left to the code that uses it.
 
     The methods of a lease or term leave `is_strict` out, because their work has begun.
     """
@@ -48,14 +54,32 @@ def check(option: str, value: Any, *, is_strict: bool = False) -> None:
         number = _native.seconds(value)
     except (TypeError, ValueError):
         return
+    if option in _KEEP_FROM_REPEATING and number % _HOUR:
+        _report_missing_unit(option, number)
+        return
     if not _looks_like_milliseconds(option, number):
         return
     details = {"advice": _advice(option, round(number))}
-    if (line := caller_place(("asyncio", "concurrent", "threading"))) is not None:
+    if (line := caller_place(_EXECUTORS)) is not None:
         details["at"] = line
     # The place leaves the value out, because a computed one may differ in each call.
     report(
         "suspicious-duration", "before" if is_strict else "during", f"{line} {option}", is_strict=is_strict, **details
+    )
+
+
+def _report_missing_unit(option: str, number: float) -> None:
+    """A cooldown is given after the work, where an error would leave the lock held. So that is only logged."""
+    value = f"{number:.3f}".rstrip("0").rstrip(".")
+    same = f"{value}s" if number.is_integer() else f"{round(number * 1000)}ms"
+    advice = (
+        f'and may not be meant as seconds; write "{same}" to keep it, or the unit that you mean, as in "5m" or "30d"'
+    )
+    details = {"setting": option, "value": value, "advice": advice}
+    if (line := caller_place(_EXECUTORS)) is not None:
+        details["at"] = line
+    report(
+        "missing-unit", "after" if option == "cooldown" else "before", f"{line} {option}", is_strict=False, **details
     )
 
 
@@ -82,6 +106,6 @@ def _advice(option: str, number: int) -> str:
 def _in_words(seconds: int) -> str:
     if seconds >= 2 * _DAY:
         return f"{seconds / _DAY:.1f} days"
-    if seconds >= 2 * 3600:
-        return f"{seconds / 3600:.1f} hours"
+    if seconds >= 2 * _HOUR:
+        return f"{seconds / _HOUR:.1f} hours"
     return f"{seconds / 60:.0f} minutes"

@@ -9,6 +9,8 @@ import typing
 from collections import abc
 from typing import Any
 
+from leasehold import _annotations
+
 
 def is_model(kind: object) -> bool:
     """Returns whether it is a class of Pydantic."""
@@ -22,10 +24,7 @@ def has_keys(kind: object) -> bool:
 
 def hints(kind: Any) -> dict[str, Any]:
     """Returns the types of a class's fields, as far as they can be resolved."""
-    try:
-        found = typing.get_type_hints(kind, localns={kind.__name__: kind})
-    except NameError:
-        return {}
+    found = _annotations.field_types(kind)
     if not hasattr(kind, "_sa_class_manager"):
         return found
     mapped = sys.modules["sqlalchemy.orm"].Mapped

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import inspect
 import re
@@ -9,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from inspect import Parameter
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, TypeAlias, TypeVar, cast
 
+from leasehold import _annotations
 from leasehold._functions import POSITIONAL, VARIADIC, parameters_of
 from leasehold._mistakes import report
 
@@ -49,7 +51,7 @@ _ADDRESS = re.compile(r"<[^<>]* at 0x[0-9a-f]+>")
 class Named(Generic[_T]):
     """A native lock or job, which `build` makes from the names: once or, if any is a function, for each call."""
 
-    __slots__ = ("_build", "_fixed", "_names", "_takes_many", "is_exclusive", "is_strict")
+    __slots__ = ("_build", "_fixed", "_is_verbatim", "_names", "_takes_many", "is_exclusive", "is_strict")
 
     def __init__(
         self,
@@ -58,9 +60,11 @@ class Named(Generic[_T]):
         is_strict: bool,
         takes_many: bool = False,
         is_exclusive: bool = True,
+        is_verbatim: bool = False,
     ) -> None:
         self.is_strict = is_strict
         self.is_exclusive = is_exclusive
+        self._is_verbatim = is_verbatim
         self._build, self._names, self._takes_many = build, names, takes_many
         self._fixed: _T | None = None
         if any(map(callable, names)):
@@ -87,8 +91,8 @@ class Named(Generic[_T]):
     def for_calls_of(self, function: Callable[..., object]) -> _OfCall[Named[_T]]:
         """Returns what gives the lock or job for a call. Raises `TypeError` if the names do not fit `function`."""
         for name in self._names:
-            if isinstance(name, str):
-                _check_placeholders(name, function, is_strict=self.is_strict)
+            if isinstance(name, str) and not self._is_verbatim:
+                _check_placeholders(name, function)
         if not self.is_computed:
             return lambda args, kwargs: self
         parts = [name if isinstance(name, str) else adapt(name, function) for name in self._names]
@@ -111,7 +115,9 @@ class Named(Generic[_T]):
         def decorate(wrapper: _F) -> _F:
             functools.update_wrapper(wrapper, function)
             if self.is_computed and inspect.isfunction(function) and not hasattr(function, "__wrapped__"):
-                cast(Any, wrapper).__signature__ = inspect.signature(function)
+                # A signature would keep Python 3.14 from resolving an annotation later.
+                with contextlib.suppress(NameError, AttributeError):
+                    cast(Any, wrapper).__signature__ = inspect.signature(function)
             return wrapper
 
         return decorate
@@ -125,7 +131,11 @@ def check_name(name: object, what: str = "a name") -> str:
 
 
 def _check_computed(result: object) -> str:
-    name = check_name(result, "a computed name")
+    return check_stable(check_name(result, "a computed name"))
+
+
+def check_stable(name: str) -> str:
+    """Refuses a name that has the address of an object."""
     if "<" in name and _ADDRESS.search(name):
         raise ValueError(f"the name {name!r} differs in each process: use the object's id, not the object")
     return name
@@ -139,10 +149,11 @@ def computed_outside_decorator() -> TypeError:
     )
 
 
-def name_for(name: Name, function: Callable[..., object], *, is_strict: bool) -> _OfCall[str]:
+def name_for(name: Name, function: Callable[..., object], *, is_verbatim: bool) -> _OfCall[str]:
     """Returns what gives a single name for a call. Raises `TypeError` if the name does not fit `function`."""
     if isinstance(name, str):
-        _check_placeholders(name, function, is_strict=is_strict)
+        if not is_verbatim:
+            _check_placeholders(name, function)
         return lambda args, kwargs: name
     compute = adapt(name, function)
     return lambda args, kwargs: _check_computed(compute(args, kwargs))
@@ -155,7 +166,7 @@ def label(function: Callable[..., object]) -> str:
     return str(getattr(function, "__qualname__", type(function).__name__))
 
 
-def _check_placeholders(name: str, function: Callable[..., object], *, is_strict: bool) -> None:
+def _check_placeholders(name: str, function: Callable[..., object]) -> None:
     """Braces alone prove nothing: they also mark a hash tag of Redis Cluster."""
     if not (fields := _PLACEHOLDER.findall(name)):
         return
@@ -165,8 +176,8 @@ def _check_placeholders(name: str, function: Callable[..., object], *, is_strict
         return
     if used := ", ".join(parameter for parameter in parameters if parameter in fields):
         template = re.sub(r"%\((\w+)\).", r"{\1}", name)
-        details = {"name": repr(name), "function": label(function), "advice": f"write `lambda {used}: f{template!r}`"}
-        report("constant-name", "before", f"{name} {label(function)}", is_strict=is_strict, **details)
+        advice = f"write `lambda {used}: f{template!r}`, which gives other names"
+        report("constant-name", "before", None, name=repr(name), function=label(function), advice=advice)
 
 
 def adapt(compute: Callable[..., _T], function: Callable[..., object]) -> _OfCall[_T]:
@@ -179,7 +190,7 @@ def adapt(compute: Callable[..., _T], function: Callable[..., object]) -> _OfCal
         for field in filter(str.isidentifier, _PLACEHOLDER.findall(template.replace("{{", ""))):
             _source(Parameter(field, Parameter.KEYWORD_ONLY), len(signature.parameters), function)
         return lambda args, kwargs: compute(*args, **parameters.bind(args, kwargs)[0])
-    wanted = list(inspect.signature(compute).parameters.values())
+    wanted = list(_annotations.signature(compute).parameters.values())
     if Parameter.VAR_POSITIONAL in (kinds := {each.kind for each in wanted}) and kinds.issubset(VARIADIC):
         return lambda args, kwargs: compute(*args, **(kwargs if Parameter.VAR_KEYWORD in kinds else {}))
     # Defaults may capture a loop's variables, but then another parameter must give the name.
@@ -209,19 +220,6 @@ def adapt(compute: Callable[..., _T], function: Callable[..., object]) -> _OfCal
         return compute(*positional, **keywords)
 
     return call
-
-
-def arguments_for(compute: Name, function: Callable[..., object]) -> _OfCall[list[object]]:
-    """Returns what gives those arguments of a call of `function` that a name asks for by name."""
-    wanted: Iterable[str] = ()
-    if isinstance(template := getattr(compute, "__self__", None), str):
-        wanted = _PLACEHOLDER.findall(template)
-    elif callable(compute):
-        wanted = inspect.signature(compute).parameters
-    if len(names := set(wanted)) < 2:
-        return lambda args, kwargs: []
-    parameters = parameters_of(function)
-    return lambda args, kwargs: [value for name, value in parameters.bind(args, kwargs)[0].items() if name in names]
 
 
 def _source(wanted: Parameter, index: int, function: Callable[..., object]) -> str:

@@ -7,6 +7,7 @@ from typing_extensions import Self
 from leasehold.info import Skipped, Snapshot
 
 __all__ = [
+    "ABSENT_FINGERPRINT",
     "BLOCKERS_SQL",
     "DATABASE_CODE",
     "DONE_SQL",
@@ -19,6 +20,7 @@ __all__ = [
     "Call",
     "Caller",
     "Client",
+    "Declarations",
     "Effects",
     "Election",
     "Idempotent",
@@ -30,7 +32,6 @@ __all__ = [
     "Lock",
     "Lookup",
     "Notifier",
-    "RecentKeys",
     "Schedule",
     "Scope",
     "Sim",
@@ -40,6 +41,7 @@ __all__ = [
     "TimedLease",
     "TimedLock",
     "Transaction",
+    "check_key",
     "epoch",
     "flush_before_exit",
     "forget_warnings",
@@ -58,6 +60,7 @@ _Step: TypeAlias = tuple[str, str, list[str], int]
 _Finding: TypeAlias = tuple[str, str, dict[str, str]]
 
 VERSION: str
+ABSENT_FINGERPRINT: bytes
 STALE_TOKEN_CODE: str
 FENCE_SQL: dict[str, tuple[str, str]]
 MYSQL_HIGHEST_TOKEN: str
@@ -83,13 +86,13 @@ def report(
     is_in_plain_work: bool,
     transactions: Sequence[Transaction],
 ) -> str | None: ...
+def check_key(key: str, label: str) -> list[_Finding]: ...
 def forget_warnings() -> None: ...
 
 @final
-class RecentKeys:
+class Declarations:
     def __new__(cls) -> Self: ...
-    def check_declaration(self, form: str, identity: str, label: str) -> list[_Finding]: ...
-    def check_call(self, key: str, identity: str, label: str, arguments: list[object]) -> list[_Finding]: ...
+    def check(self, form: str, identity: str, label: str) -> list[_Finding]: ...
 
 @final
 class Effects:

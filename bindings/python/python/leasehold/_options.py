@@ -71,6 +71,14 @@ def refuse(options: Mapping[str, object]) -> None:
         raise _unexpected(next(iter(options)))
 
 
+def take_verbatim(options: dict[str, Any]) -> bool:
+    """Removes the option `verbatim` from the others, and returns it."""
+    is_verbatim = options.pop("verbatim", False)
+    if not isinstance(is_verbatim, bool):
+        raise TypeError(f"verbatim must be a bool, not {type(is_verbatim).__name__}")
+    return is_verbatim
+
+
 def build(make: Callable[[dict[str, Any]], _T], options: Mapping[str, Any]) -> _T:
     """Calls a native constructor. If that refuses an option, the error names it."""
     try:

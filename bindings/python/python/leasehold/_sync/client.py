@@ -70,13 +70,17 @@ class _Locks:
         rest: dict[str, Any] = dict(options)
         is_strict = self._client.strict
         db = Database.take(rest, is_async=False, is_strict=is_strict)
+        is_verbatim = _options.take_verbatim(rest)
         _milliseconds.check_options(rest, is_strict=is_strict)
         check_exclusive(kind, db)
+        if isinstance(self, Scope):
+            self._limit_wait(rest)
 
         def describe(name: str) -> _native.Lock:
             return _options.build(partial(_native.Lock, self._client, self._scope, [name], kind), rest)
 
-        named = Named(describe, name, is_strict=is_strict, is_exclusive=kind in ("mutex", "write", 1))
+        is_exclusive = kind in ("mutex", "write", 1)
+        named = Named(describe, name, is_strict=is_strict, is_exclusive=is_exclusive, is_verbatim=is_verbatim)
         return db_lock.describe(named, Lease, db)
 
     def lock(self, name: Name, **options: Unpack[LockOptions]) -> Lock[Lease]:
@@ -138,12 +142,14 @@ class Client(_Locks, _base.BaseClient):
         rest: dict[str, Any] = dict(options)
         is_strict = self._client.strict
         db = Database.take(rest, is_async=False, is_strict=is_strict)
+        is_verbatim = _options.take_verbatim(rest)
         _milliseconds.check_options(rest, is_strict=is_strict)
         named = Named(
             lambda *names: _options.build(partial(_native.Lock, self._client, None, names, "all"), rest),
             *names,
             is_strict=is_strict,
             takes_many=True,
+            is_verbatim=is_verbatim,
         )
         return db_lock.describe(named, LeaseSet, db)
 
@@ -152,8 +158,12 @@ class Client(_Locks, _base.BaseClient):
         return Takeover(_native.Takeover(self._client, check_name(ticket, "a ticket")))
 
     def scope(self, label: str = "scope") -> Scope:
-        """Returns the scope of the enclosing `with client.scope()` block, or else a new one."""
-        return Scope._current(self._client) or Scope(self._client, label)
+        """Returns the scope whose `with` block this thread or task is in, or else a new one.
+
+        A thread or task that starts inside the block gets a new scope, so pass it the scope to share the locks. While
+        that block is open, the locks of such a new scope wait for twice their `ttl`, or a minute, by default.
+        """
+        return Scope._current_or_new(self._client, label)
 
     def job(self, name: Name, **options: Unpack[JobOptions]) -> Job:
         """Describes the same job as ``leasehold run NAME``. See `JobOptions`."""
@@ -179,11 +189,10 @@ class Client(_Locks, _base.BaseClient):
     def close(self) -> None:
         """Ends all waits, finishes pending releases, and disconnects once no lease is held.
 
-        Waits raise `ConfigError`, and leaders are told to stop. Running blocks and jobs keep their leases until they
-        end. A lease from `acquire` is left to its TTL, and can still be released. A client that is no longer referenced
-        closes by itself, after its last lease has ended.
+        Waits raise `ConfigError`, and leaders are told to stop. Every lease and term is renewed until its release or
+        the program's exit. A client that is no longer referenced closes by itself, after its last lease has ended.
         """
-        wait(_base.start_close(self._client))
+        wait(self._client.close())
 
     def __enter__(self) -> Self:
         return self

@@ -88,7 +88,7 @@ class DbLock(_InTransaction, Lock[_L]):
         raise needs_lease()
 
     def __call__(self, function: Callable[_P, _R]) -> Callable[_P, _R]:
-        check_decorated(function, is_async=False, is_strict=self._named.is_strict)
+        check_decorated(function, is_async=False)
         lock_for = self._named.for_calls_of(function)
         db_for = for_calls_of(self._use.db, function)
 

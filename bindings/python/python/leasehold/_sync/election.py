@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from leasehold import _base, _milliseconds, _native
+from leasehold import _base, _milliseconds, _native, _unreleased
 from leasehold._base import Duration
 from leasehold._event_loops import check_blocking
 from leasehold._process import logger
@@ -42,9 +42,9 @@ class Election:
     def campaign(self) -> Term:
         """Waits until this process is elected, through any outage of the store.
 
-        Keep the term: if it is garbage collected, it ends with a warning.
+        The term lasts until `resign`, a loss or the program's exit, even if it is garbage collected.
         """
-        return Term(_base.outside_block(self._native.client, self._elected()))
+        return _unreleased.keep(Term(self._elected()))
 
     def _elected(self) -> _native.Term:
         check_blocking(is_strict=self._native.client.strict)

@@ -31,13 +31,14 @@ class Idempotent(BaseIdempotent):
         """Returns the stored result, or else calls `work` and stores its result. An exception is not stored.
 
         Every caller, the first too, gets plain data as decoded from JSON. Other values need a return annotation or a
-        `codec`. If the JSON is over 64 KiB or there is none, the key is still done and only the first caller gets the
-        value, unless `strict` rolls work with `db` back. Finished work is marked even if its lease was lost.
+        `codec`. If there is no JSON, or it is over 64 KiB or would lose data, the key is still done and only the first
+        caller gets the value, unless `strict` rolls work with `db` back. Finished work is marked even if its lease was
+        lost.
 
         Raises:
             Busy: Another caller was still working when the wait ran out.
             FingerprintMismatch: The key was used with another fingerprint.
-            ResultUnavailable: The work is done, but its result was not stored.
+            ResultUnavailable: The work is done, but its result was not stored or does not fit the declared type.
             StoreError: The store failed before the work.
         """
         check_function(work, is_async=False)
@@ -60,8 +61,8 @@ class Idempotent(BaseIdempotent):
 
     def __call__(self, work: Callable[_P, _R]) -> Callable[_P, _R]:
         """Decorates a function, so that each call goes through `run`."""
-        check_decorated(work, is_async=False, is_strict=self._named.is_strict)
-        request_for = self._requests_of(work)
+        check_decorated(work, is_async=False)
+        request_for = self._declare(work)
 
         @self._named.wraps(work)
         def run(*args: _P.args, **kwargs: _P.kwargs) -> _R:

@@ -196,7 +196,7 @@ class Job:
 
     def __call__(self, job: Callable[_P, _R]) -> Callable[_P, Ran[_R] | Skipped]:
         """Decorates a function, so that each call goes through `run`."""
-        check_decorated(job, is_async=False, is_strict=self._named.is_strict)
+        check_decorated(job, is_async=False)
         job_for = self._named.for_calls_of(job)
         db_for = for_calls_of(self._db, job)
 
@@ -225,7 +225,7 @@ class Job:
         - If the job is stopped (see `Job`) or calls `sys.exit`, the schedule ends with that exception. An error that
           ends a schedule is logged as well as raised, because a thread or task may hide it.
         - After a fork, the schedule stays in the parent. With a server that forks, start it in each worker.
-        - Under uWSGI without ``--enable-threads``, it logs an error, because its thread would run only during requests.
+        - Under uWSGI without ``--enable-threads``, it is refused, because its thread would run only during requests.
         - A connection of Django that the database has dropped is replaced before the next run, as before a retry. A
           blocking schedule also obeys ``CONN_MAX_AGE``.
 
@@ -253,7 +253,6 @@ class Job:
         """Like `schedule`, for a job that takes its lease, to check it or to read its period or attempt."""
         _milliseconds.check("catch_up", catch_up, is_strict=self._named.is_strict)
         _milliseconds.check("stop_grace", stop_grace, is_strict=self._named.is_strict)
-        _jobs.check_threads(self._named)
         check_function(job, is_async=False)
         if stop is not None and inspect.iscoroutinefunction(stop.wait):
             raise TypeError("stop must be a threading.Event; an asyncio.Event needs a client from `leasehold.aio`")
@@ -262,6 +261,7 @@ class Job:
             check_usable(link := self._db.link())
             check_not_joined(link, "schedule")
         with _jobs.logging_end(self._named):
+            _jobs.check_threads(self._named)
             schedule = wait(_native.Schedule.of(self._named.fixed, catch_up, stop_grace))
             with _stopped_by(schedule, stop):
                 while not (stop is not None and stop.is_set()) and (run := wait(schedule.next_run())) is not None:

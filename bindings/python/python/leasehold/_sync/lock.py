@@ -7,7 +7,7 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import Generic, NoReturn, ParamSpec, TypeVar, cast
 
-from leasehold import _base, _grants, _milliseconds, _native, _options
+from leasehold import _base, _grants, _milliseconds, _native, _options, _unreleased
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
 from leasehold._db import lock_block, owners
@@ -67,7 +67,7 @@ class _Held(_base.Held):
 
 
 class Lease(_Held, _base.HeldOne):
-    """A held lock. It is renewed in the background until it is released or garbage collected."""
+    """A held lock. It is renewed in the background until it is released or the program exits."""
 
     __slots__ = ()
 
@@ -208,7 +208,7 @@ class Lock(_ContextManager[_L]):
         return f"<Lock {self._named}>"
 
     def acquire(self, wait: Duration | None = None, **unknown: NoReturn) -> _L:
-        """Waits for the lock, by default as long as its own `wait`. Keep the lease: it is released when it is dropped.
+        """Waits for the lock, by default as long as its own `wait`. Only `release` or the exit ends the lease.
 
         Raises:
             Busy: `wait` is 0 and the lock is not free.
@@ -224,12 +224,12 @@ class Lock(_ContextManager[_L]):
             call = self._native.acquire(limit, is_default_limit=True)
         else:
             call = self._native.acquire(wait)
-        return self._wrap(_base.outside_block(self._native.client, wait_for(call)))
+        return _unreleased.keep(self._wrap(wait_for(call)))
 
     def try_acquire(self) -> _L | None:
         """Returns a lease if the lock is free, and otherwise `None`."""
         lease = wait_for(self._native.try_acquire())
-        return None if lease is None else self._wrap(_base.outside_block(self._native.client, lease))
+        return None if lease is None else _unreleased.keep(self._wrap(lease))
 
     def if_free(self) -> OptionalLock[_L]:
         """Returns a context manager that does not wait, and gives `None` if the lock is busy."""
@@ -245,7 +245,7 @@ class Lock(_ContextManager[_L]):
 
     def __call__(self, function: Callable[_P, _R]) -> Callable[_P, _R]:
         """Decorates a function, so that each call holds the lock."""
-        check_decorated(function, is_async=False, is_strict=self._named.is_strict)
+        check_decorated(function, is_async=False)
         lock_for = self._named.for_calls_of(function)
 
         @self._named.wraps(function)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from leasehold import _base, _native
+from leasehold import _base, _native, _unreleased
 from leasehold._sync.lock import Lease, _ContextManager
 from leasehold._sync.wait import wait
 
@@ -21,7 +21,7 @@ class Takeover(_ContextManager[Lease], _base.NeedsWith):
             LeaseLost: The ticket has expired or has been used, or the lock was broken.
             StoreError: The store failed for the client's timeout.
         """
-        return Lease(_base.outside_block(self._native.client, wait(self._native.acquire())))
+        return _unreleased.keep(Lease(wait(self._native.acquire())))
 
     def _enter(self) -> Lease:
         return Lease(wait(self._native.acquire()))

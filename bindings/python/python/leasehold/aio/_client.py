@@ -19,7 +19,8 @@ from leasehold.aio import _db_lock
 from leasehold.aio._election import Election
 from leasehold.aio._idempotent import Idempotent
 from leasehold.aio._job import Job
-from leasehold.aio._lock import Lease, LeaseSet, Lock, OnLost
+from leasehold.aio._lock import Lease, LeaseSet, Lock
+from leasehold.aio._losses import OnLost
 from leasehold.aio._takeover import Takeover
 from leasehold.aio._wait import wait
 from leasehold.errors import LeaseholdError
@@ -33,8 +34,10 @@ class LockOptions(_base.LockOptions, total=False):
     """The options of `leasehold.LockOptions`, and one more.
 
     Attributes:
-        on_lost: With ``"cancel"``, an `async with` block is cancelled when its lease is lost, and raises `LeaseLost`.
-            The default, ``"raise"``, lets the block finish first.
+        on_lost: With ``"cancel"``, an `async with` block or a decorated function is cancelled when its lease is lost,
+            and raises `LeaseLost`. An idempotent call inside it finishes first. ``"raise"`` lets the whole block
+            finish. The default is ``"cancel"``, except with `fail_open`, and in an async generator that is no
+            `asynccontextmanager`, where the cancellation could hit the generator's consumer instead.
     """
 
     on_lost: OnLost
@@ -74,16 +77,20 @@ class _Locks:
 
     def _lock(self, name: Name, kind: str | int, options: LockOptions) -> Lock[Lease]:
         rest: dict[str, Any] = dict(options)
-        on_lost = rest.pop("on_lost", "raise")
+        on_lost = rest.pop("on_lost", None)
         is_strict = self._client.strict
         db = Database.take(rest, is_async=True, is_strict=is_strict)
+        is_verbatim = _options.take_verbatim(rest)
         _milliseconds.check_options(rest, is_strict=is_strict)
         check_exclusive(kind, db)
+        if isinstance(self, Scope):
+            self._limit_wait(rest)
 
         def describe(name: str) -> _native.Lock:
             return _options.build(partial(_native.Lock, self._client, self._scope, [name], kind), rest)
 
-        named = Named(describe, name, is_strict=is_strict, is_exclusive=kind in ("mutex", "write", 1))
+        is_exclusive = kind in ("mutex", "write", 1)
+        named = Named(describe, name, is_strict=is_strict, is_exclusive=is_exclusive, is_verbatim=is_verbatim)
         return _db_lock.describe(named, Lease, on_lost, db)
 
     def lock(self, name: Name, **options: Unpack[LockOptions]) -> Lock[Lease]:
@@ -146,26 +153,32 @@ class Client(_Locks, _base.BaseClient):
 
     def lock_all(self, *names: Names, **options: Unpack[LockOptions]) -> Lock[LeaseSet]:
         """Describes up to 64 locks that are acquired together or not at all, without risk of deadlock."""
-        on_lost = options.pop("on_lost", "raise")
+        on_lost = options.pop("on_lost", None)
         rest: dict[str, Any] = dict(options)
         is_strict = self._client.strict
         db = Database.take(rest, is_async=True, is_strict=is_strict)
+        is_verbatim = _options.take_verbatim(rest)
         _milliseconds.check_options(rest, is_strict=is_strict)
         named = Named(
             lambda *names: _options.build(partial(_native.Lock, self._client, None, names, "all"), rest),
             *names,
             is_strict=is_strict,
             takes_many=True,
+            is_verbatim=is_verbatim,
         )
         return _db_lock.describe(named, LeaseSet, on_lost, db)
 
-    def take_over(self, ticket: str, *, on_lost: OnLost = "raise") -> Takeover:
+    def take_over(self, ticket: str, *, on_lost: OnLost = None) -> Takeover:
         """Describes the receipt of a lease from `Lease.export`. Only one receiver gets it, and only once."""
         return Takeover(_native.Takeover(self._client, check_name(ticket, "a ticket")), on_lost)
 
     def scope(self, label: str = "scope") -> Scope:
-        """Returns the scope of the enclosing `with client.scope()` block, or else a new one."""
-        return Scope._current(self._client) or Scope(self._client, label)
+        """Returns the scope whose `with` block this thread or task is in, or else a new one.
+
+        A thread or task that starts inside the block gets a new scope, so pass it the scope to share the locks. While
+        that block is open, the locks of such a new scope wait for twice their `ttl`, or a minute, by default.
+        """
+        return Scope._current_or_new(self._client, label)
 
     def job(self, name: Name, **options: Unpack[JobOptions]) -> Job:
         """Describes the same job as ``leasehold run NAME``. See `JobOptions`."""
@@ -191,11 +204,10 @@ class Client(_Locks, _base.BaseClient):
     async def close(self) -> None:
         """Ends all waits, finishes pending releases, and disconnects once no lease is held.
 
-        Waits raise `ConfigError`, and leaders are told to stop. Running blocks and jobs keep their leases until they
-        end. A lease from `acquire` is left to its TTL, and can still be released. A client that is no longer referenced
-        closes by itself, after its last lease has ended.
+        Waits raise `ConfigError`, and leaders are told to stop. Every lease and term is renewed until its release or
+        the program's exit. A client that is no longer referenced closes by itself, after its last lease has ended.
         """
-        await wait(_base.start_close(self._client))
+        await wait(self._client.close())
 
     async def __aenter__(self) -> Self:
         return self

@@ -16,7 +16,8 @@ from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_result
 from leasehold._event_loops import check_abandoned_thread
 from leasehold._names import Named
-from leasehold.aio._lock import Lock, LossWatcher, OnLost, OptionalLock, _Held
+from leasehold.aio._lock import Lock, OptionalLock, _Held
+from leasehold.aio._losses import LossWatcher, OnLost
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
@@ -39,7 +40,6 @@ async def clean_up(work: Work, error: BaseException) -> None:
 class _Block(NamedTuple):
     link: Link
     work: Work
-    lease: _native.Lease
     watcher: LossWatcher
 
 
@@ -59,7 +59,7 @@ class _InTransaction:
                 self._open.enter(None)
                 return None
             lease = self._wrap(native)
-            self._open.enter(_Block(link, work, native, LossWatcher(lease, self._on_lost)))
+            self._open.enter(_Block(link, work, LossWatcher(lease, self._on_lost)))
         except BaseException as error:
             await clean_up(work, error)
             raise
@@ -89,9 +89,9 @@ class _InTransaction:
             return
         check_abandoned_thread(error)
         try:
-            if own_error is None:
+            if own_error is None and block.watcher.loss is not None:
                 # The loss has cancelled the block.
-                block.lease.check()
+                raise block.watcher.loss
         finally:
             await block.link.run(block.work.abort(error))
 
@@ -117,7 +117,7 @@ class DbLock(_InTransaction, Lock[_L]):
         raise needs_lease()
 
     def __call__(self, function: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
-        check_decorated(function, is_async=True, is_strict=self._named.is_strict)
+        check_decorated(function, is_async=True)
         lock_for = self._named.for_calls_of(function)
         db_for = for_calls_of(self._use.db, function)
 

@@ -7,7 +7,7 @@ import sys
 from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Iterator
 from typing import Any
 
-from leasehold import _base, _milliseconds, _native, _signals
+from leasehold import _base, _milliseconds, _native, _signals, _unreleased
 from leasehold._base import Duration
 from leasehold._process import logger
 from leasehold.aio._wait import wait
@@ -51,8 +51,8 @@ class Election:
         return f"<Election {self._name!r}>"
 
     async def campaign(self) -> Term:
-        """Waits until this process is elected, through any outage of the store. Dropping the term resigns."""
-        return Term(_base.outside_block(self._native.client, await self._elected()))
+        """Waits until this process is elected, as `leasehold.Election.campaign` does."""
+        return _unreleased.keep(Term(await self._elected()))
 
     async def _elected(self) -> _native.Term:
         return await wait(self._native.campaign())

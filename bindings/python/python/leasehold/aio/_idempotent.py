@@ -16,6 +16,7 @@ from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, Resu
 from leasehold._mistakes import RunningWork
 from leasehold.aio._db_lock import clean_up
 from leasehold.aio._job import complete
+from leasehold.aio._losses import Postponement, await_cancellations
 from leasehold.aio._wait import wait
 from leasehold.errors import Busy
 
@@ -24,7 +25,7 @@ _R = TypeVar("_R")
 
 
 class Idempotent(BaseIdempotent):
-    """The work for a key, as `leasehold.Idempotent` is. A lost lease does not cancel it."""
+    """The work for a key, as `leasehold.Idempotent` is. Neither its own loss nor that of a lock or job cancels it."""
 
     _is_async = True
 
@@ -53,8 +54,8 @@ class Idempotent(BaseIdempotent):
 
     def __call__(self, work: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
         """Decorates an `async def`, so that each call goes through `run`."""
-        check_decorated(work, is_async=True, is_strict=self._named.is_strict)
-        request_for = self._requests_of(work)
+        check_decorated(work, is_async=True)
+        request_for = self._declare(work)
 
         @self._named.wraps(work)
         async def run(*args: _P.args, **kwargs: _P.kwargs) -> _R:
@@ -67,10 +68,7 @@ async def _perform(
     request: Request, run: _native.IdempotentRun, work: Callable[[IdempotentLease], Awaitable[object]]
 ) -> Result:
     with request.working(run) as lease:
-        returned = work(lease)
-        # A plain function has done its work by now, so it must be marked as done too.
-        value = await returned if inspect.isawaitable(returned) else returned
-        return request.result(await complete(check_result(value)))
+        return request.result(await complete(check_result(await work(lease))))
 
 
 async def _call_in(db: Database, request: Request, work: Callable[[IdempotentLease], Awaitable[_R]]) -> _R:
@@ -97,6 +95,22 @@ async def _call_in(db: Database, request: Request, work: Callable[[IdempotentLea
 
 
 async def _call(request: Request, work: Callable[[IdempotentLease], Awaitable[_R]]) -> _R:
+    await await_cancellations()
+    postponement = Postponement()
+
+    async def protected(lease: IdempotentLease) -> Any:
+        with postponement.working():
+            returned = work(lease)
+            # A plain function has done its work by now, so it must be marked as done too.
+            return await returned if inspect.isawaitable(returned) else returned
+
+    try:
+        return cast(_R, await _call_once(request, protected))
+    finally:
+        postponement.end()
+
+
+async def _call_once(request: Request, work: Callable[[IdempotentLease], Awaitable[_R]]) -> _R:
     if request.db is not None:
         return await _call_in(request.db, request, work)
     try:

@@ -18,7 +18,8 @@ from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._mistakes import RunningWork
 from leasehold._names import Named
 from leasehold.aio._db_lock import clean_up
-from leasehold.aio._lock import LossWatcher, LostEvent
+from leasehold.aio._lock import LostEvent
+from leasehold.aio._losses import LossWatcher
 from leasehold.aio._wait import wait
 from leasehold.info import Ran, Skipped
 
@@ -201,7 +202,7 @@ class Job:
 
     def __call__(self, job: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, Ran[_R] | Skipped]]:
         """Decorates a function, so that each call goes through `run`."""
-        check_decorated(job, is_async=True, is_strict=self._named.is_strict)
+        check_decorated(job, is_async=True)
         job_for = self._named.for_calls_of(job)
         db_for = for_calls_of(self._db, job)
 
@@ -238,7 +239,6 @@ class Job:
         """Like `schedule`, for a job that takes its lease, to check it or to read its period or attempt."""
         _milliseconds.check("catch_up", catch_up, is_strict=self._named.is_strict)
         _milliseconds.check("stop_grace", stop_grace, is_strict=self._named.is_strict)
-        _jobs.check_threads(self._named)
         check_function(job, is_async=True)
         if stop is not None and not inspect.iscoroutinefunction(stop.wait):
             raise TypeError("stop must be an asyncio.Event")
@@ -246,6 +246,7 @@ class Job:
             check_usable(link := self._db.async_link())
             check_not_joined(link, "schedule")
         with _jobs.logging_end(self._named):
+            _jobs.check_threads(self._named)
             await self._loop(_django.reconnecting(job), catch_up, stop or asyncio.Event(), stop_grace)
 
     async def _loop(

@@ -2,27 +2,23 @@
 
 from __future__ import annotations
 
-import asyncio
-import sys
 from collections.abc import Awaitable, Callable, Coroutine
 from types import TracebackType
-from typing import Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, cast, get_args
+from typing import Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, cast
 
-from leasehold import _base, _grants, _milliseconds, _native, _options
+from leasehold import _base, _grants, _milliseconds, _native, _options, _unreleased
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
 from leasehold._db import lock_block, owners
 from leasehold._db.pause import Pause
 from leasehold._decorators import check_decorated, check_result
 from leasehold._names import Named
+from leasehold.aio._losses import LossWatcher, OnLost, check_on_lost
 from leasehold.aio._wait import wait as wait_for
-from leasehold.errors import LeaseholdError, LeaseLost
+from leasehold.errors import LeaseholdError
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
-
-OnLost = Literal["raise", "cancel"]
-_ON_LOST = get_args(OnLost)
 
 
 class LostEvent:
@@ -63,7 +59,7 @@ class _Held(_base.Held):
 
 
 class Lease(_Held, _base.HeldOne):
-    """A held lock. It is renewed, even while the loop is blocked, until it is released or garbage collected."""
+    """A held lock. It is renewed, even while the loop is blocked, until it is released or the program exits."""
 
     __slots__ = ()
 
@@ -81,48 +77,6 @@ class LeaseSet(_Held, _base.HeldMany):
 
 _L = TypeVar("_L", bound=_Held)
 _E = TypeVar("_E", bound=_Held | None)
-
-
-def check_on_lost(on_lost: OnLost) -> OnLost:
-    """Checks the value of the option."""
-    if on_lost not in _ON_LOST:
-        raise ValueError(f"on_lost must be 'raise' or 'cancel', not {on_lost!r}")
-    return on_lost
-
-
-class LossWatcher:
-    """Cancels the current task when a lease is lost, if `on_lost` says so."""
-
-    __slots__ = ("_cancelled", "_watcher")
-
-    def __init__(self, lease: _base.Held | None, on_lost: OnLost) -> None:
-        self._cancelled: asyncio.Task[object] | None = None
-        self._watcher: asyncio.Task[None] | None = None
-        if on_lost == "cancel" and lease is not None and (task := asyncio.current_task()) is not None:
-            self._watcher = asyncio.create_task(self._cancel_on_loss(lease._native, task))
-
-    async def _cancel_on_loss(self, lease: _native.Lease, task: asyncio.Task[object]) -> None:
-        await wait_for(lease.lost())
-        try:
-            lease.check()
-        except LeaseLost as lost:
-            if lost.reason != "released" and task.cancel():
-                self._cancelled = task
-
-    @property
-    def has_cancelled(self) -> bool:
-        """Whether a loss has cancelled the task."""
-        return self._cancelled is not None
-
-    def stop(self, body_error: BaseException | None) -> BaseException | None:
-        """Stops watching. Returns `body_error`, or `None` if that is only this watcher's cancellation."""
-        if self._watcher is not None and not self._watcher.get_loop().is_closed():
-            self._watcher.cancel()
-        if self._cancelled is None:
-            return body_error
-        # If somebody else has cancelled the task too, their cancellation goes on.
-        is_only_ours = sys.version_info < (3, 11) or self._cancelled.uncancel() == 0
-        return None if is_only_ours and isinstance(body_error, asyncio.CancelledError) else body_error
 
 
 async def _enter_block(
@@ -195,6 +149,9 @@ class _ContextManager(Generic[_E]):
             except LeaseholdError as failure:
                 _base.report_end(failure, error)
         _base.check_kept(leases, error)
+        if error is not body_error:
+            # The cancellation must not leave the block, even if the block has released its lease.
+            raise next(watcher.loss for _, watcher in ended if watcher.loss is not None)
 
 
 class Lock(_ContextManager[_L]):
@@ -223,27 +180,30 @@ class Lock(_ContextManager[_L]):
             call = self._native.acquire(limit, is_default_limit=True)
         else:
             call = self._native.acquire(wait)
-        return self._wrap(_base.outside_block(self._native.client, await wait_for(call)))
+        return _unreleased.keep(self._wrap(await wait_for(call)))
 
     async def try_acquire(self) -> _L | None:
         """Returns a lease if the lock is free, and otherwise `None`."""
         lease = await wait_for(self._native.try_acquire())
-        return None if lease is None else self._wrap(_base.outside_block(self._native.client, lease))
+        return None if lease is None else _unreleased.keep(self._wrap(lease))
 
     def if_free(self) -> OptionalLock[_L]:
         """Returns a context manager that does not wait, and gives `None` if the lock is busy."""
         return OptionalLock(self._named, "try", self._wrap, self._on_lost)
 
     def fail_open(self) -> OptionalLock[_L]:
-        """Returns a context manager that gives `None` if the store is unreachable. The block then runs unprotected."""
-        return OptionalLock(self._named, "fail_open", self._wrap, self._on_lost)
+        """Returns a context manager that gives `None` if the store is unreachable. The block then runs unprotected.
+
+        Since the block may run without the lock, a loss cancels it only with ``on_lost="cancel"``.
+        """
+        return OptionalLock(self._named, "fail_open", self._wrap, self._on_lost or "raise")
 
     async def _enter(self) -> _L:
         return cast(_L, await _enter_block(self._named, "wait", self._wrap))
 
     def __call__(self, function: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
         """Decorates an `async def`, so that each call holds the lock."""
-        check_decorated(function, is_async=True, is_strict=self._named.is_strict)
+        check_decorated(function, is_async=True)
         lock_for = self._named.for_calls_of(function)
 
         @self._named.wraps(function)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from leasehold import _base, _native
-from leasehold.aio._lock import Lease, OnLost, _ContextManager
+from leasehold import _base, _native, _unreleased
+from leasehold.aio._lock import Lease, _ContextManager
+from leasehold.aio._losses import OnLost
 from leasehold.aio._wait import wait
 
 
@@ -16,7 +17,7 @@ class Takeover(_ContextManager[Lease], _base.NeedsWith):
 
     async def acquire(self) -> Lease:
         """Takes the lease over, as `leasehold.Takeover.acquire` does."""
-        return Lease(_base.outside_block(self._native.client, await wait(self._native.acquire())))
+        return _unreleased.keep(Lease(await wait(self._native.acquire())))
 
     async def _enter(self) -> Lease:
         return Lease(await wait(self._native.acquire()))

@@ -1,0 +1,55 @@
+"""Keeps a lease or term without a block from the garbage collector, which would release it during the work."""
+
+from __future__ import annotations
+
+import sys
+import weakref
+from typing import TYPE_CHECKING, TypeAlias, TypeVar
+
+from leasehold import _native
+from leasehold._mistakes import report
+from leasehold.errors import LeaseLost
+
+if TYPE_CHECKING:
+    from leasehold._base import BaseTerm, Held
+
+_Native: TypeAlias = _native.Lease | _native.Term
+_H = TypeVar("_H", bound="Held | BaseTerm")
+
+
+class _Unreleased:
+    """What the program must release by itself. The end of the interpreter drops this, and so releases the rest."""
+
+    def __init__(self) -> None:
+        self._referenced: dict[weakref.ref[Held | BaseTerm], _Native] = {}
+        self._dropped: set[_Native] = set()
+        # The module's globals may be gone when a callback needs this.
+        self._is_finalizing = sys.is_finalizing
+
+    def keep(self, held: _H) -> _H:
+        """Keeps `held` renewed until its release or the exit, and returns it."""
+        self._referenced[weakref.ref(held, self._on_drop)] = held._native
+        return held
+
+    def _on_drop(self, reference: weakref.ref[Held | BaseTerm]) -> None:
+        native = self._referenced.pop(reference)
+        if self._is_finalizing() or _has_ended(native):
+            return
+        self._dropped.difference_update(list(filter(_has_ended, self._dropped.copy())))
+        self._dropped.add(native)
+        if isinstance(native, _native.Term):
+            cause = "a term from `campaign` was garbage collected without `resign`"
+        else:
+            cause = f"the lease of {', '.join(native.full_names)} was garbage collected without a release"
+        report("unreleased-lease", "after", None, cause=cause)
+
+
+def _has_ended(native: _Native) -> bool:
+    try:
+        native.check()
+    except LeaseLost:
+        return True
+    return False
+
+
+keep = _Unreleased().keep
