@@ -11,7 +11,7 @@ import { NO_HANDLE } from "./native";
 export const LOCK_OPTIONS = {
   ttl: input.ttl,
   maxHold: input.duration,
-  atLeast: input.duration,
+  atLeast: input.durationWithUnit,
   note: input.text,
   fair: input.flag,
 };

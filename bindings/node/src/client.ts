@@ -1,10 +1,9 @@
 // The client, from which every lock and job is made.
 
 import { Connection, type PasswordCallback } from "./connection";
-import type { AdapterOptions, Database, DatabaseOptions, JoinOptions, TransactionOf } from "./db/database";
+import type { AdapterOptions, Database, DatabaseOptions, JoinOptions, TransactionOf, WithoutDb } from "./db/database";
 import { Election, type ElectionOptions } from "./election";
 import { type DatabaseCall, IdempotentCall, type IdempotentOptions } from "./idempotent";
-import { currentLockScope } from "./identity";
 import { readSnapshot, type Snapshot } from "./info";
 import * as input from "./input";
 import type { Duration } from "./input";
@@ -13,7 +12,6 @@ import type { DatabaseLock, Lock, ReadWriteLock } from "./lock";
 import { LockFactory, lockName } from "./lock-factory";
 import type { LockOptions } from "./lock-options";
 import { Request } from "./message";
-import { reportBefore } from "./mistakes";
 import { invoke, NO_HANDLE } from "./native";
 import { LockScope } from "./reentrant";
 
@@ -29,9 +27,8 @@ export interface ConnectOptions {
   /** The password, if the URL has none. A function is called for new connections and after a refused login. */
   password?: string | (() => string | PromiseLike<string>) | undefined;
   /**
-   * Turns each warning about a mistake in the program into a `ConfigError`, which rolls work with `db` back. It also
-   * refuses a transaction or a scope that was found only through the asynchronous context. Turn it on in tests. The
-   * default comes from `LEASEHOLD_STRICT`.
+   * Turns each warning about a mistake in the program into a `ConfigError`, which rolls work with `db` back. It is meant
+   * for tests. The default comes from `LEASEHOLD_STRICT`.
    */
   strict?: boolean | undefined;
 }
@@ -127,33 +124,24 @@ export class Client implements AsyncDisposable {
    * Returns an exclusive lock. With several names, it takes all of them or none, and cannot deadlock with another such
    * call.
    */
-  lock(name: string | readonly string[], options?: LockOptions): Lock;
+  lock(name: string | readonly string[], options?: LockOptions & WithoutDb): Lock;
   lock(name: string | readonly string[], options?: LockOptions): Lock | DatabaseLock<unknown> {
     return this.#locks.exclusive(name, options);
   }
 
   /** Returns a lock that many readers or one writer may hold. */
-  readWriteLock(name: string, options?: LockOptions): ReadWriteLock {
+  readWriteLock(name: string, options?: LockOptions & WithoutDb): ReadWriteLock {
     return this.#locks.readWrite(name, options);
   }
 
   /** Returns a lock that up to `permits` callers may hold. Every caller must give the same number. */
-  semaphore(name: string, permits: number, options?: LockOptions): Lock {
+  semaphore(name: string, permits: number, options?: LockOptions & WithoutDb): Lock {
     return this.#locks.semaphore(name, permits, options);
   }
 
-  /**
-   * Returns a scope, whose locks are reentrant. Inside the work of a scope's `run`, it is that scope, and otherwise a new
-   * one. `label` names a new scope in warnings. `strict` refuses the first case, so pass the scope to inner code.
-   */
+  /** Returns a new scope, whose locks are reentrant. Pass it to inner code. `label` names it in warnings. */
   scope(label = "scope"): LockScope {
-    const checked = input.text(label, "the scope's label");
-    const current = currentLockScope(this.#connection);
-    if (!(current instanceof LockScope)) {
-      return new LockScope(this.#connection, checked);
-    }
-    reportBefore(this.#connection, { mistake: "inferred-scope", details: { name: current.label } });
-    return current;
+    return new LockScope(this.#connection, input.text(label, "the scope's label"));
   }
 
   /** Returns an election, in which one process at a time leads. */
@@ -168,7 +156,7 @@ export class Client implements AsyncDisposable {
   /** Returns a job whose work joins the transaction of `tx`, and is done exactly if that commits. */
   job<Tx extends object>(name: string, options: JobOptions & JoinOptions<Tx>): DatabaseJob<Tx>;
   /** Returns a job, which one host runs and the others skip. */
-  job(name: string, options?: JobOptions): Job;
+  job(name: string, options?: JobOptions & WithoutDb): Job;
   job(name: string, options?: JobOptions): Job | DatabaseJob<unknown> {
     return new Job(this.#connection, name, options);
   }
@@ -183,7 +171,7 @@ export class Client implements AsyncDisposable {
   /** Returns a call whose work joins the transaction of `tx`, and is done exactly if that commits. */
   idempotent<Tx extends object>(key: string, options: IdempotentOptions & JoinOptions<Tx>): DatabaseCall<Tx>;
   /** Returns a call whose work is done once for this key, and whose result every caller gets. */
-  idempotent(key: string, options?: IdempotentOptions): IdempotentCall;
+  idempotent(key: string, options?: IdempotentOptions & WithoutDb): IdempotentCall;
   idempotent(key: string, options?: IdempotentOptions): IdempotentCall | DatabaseCall<unknown> {
     return new IdempotentCall(this.#connection, key, options);
   }
@@ -198,7 +186,7 @@ export class Client implements AsyncDisposable {
 
   /**
    * Rejects all waits and later calls, and tells leaders to stop. It stops schedules, whose runs then have their
-   * `stopGrace`. Work in progress keeps its lease until it ends, and the client disconnects after that. A program that
+   * `stopGrace`. Each lease is renewed until its release, and the client disconnects after the last. A program that
    * only exits need not call this.
    *
    * Without `drain`, it resolves before the scheduled runs have ended, and they can take no further lock.

@@ -56,6 +56,14 @@ export class BusyError extends LeaseholdError {
 }
 
 /**
+ * Returns the same error with another hint.
+ * @internal
+ */
+export function withHint({ message, code, hint: old, lockName, holder, cooldown }: BusyError, hint: string): BusyError {
+  return new BusyError(message.replace(` (hint: ${old ?? ""})`, ""), { code, hint, lockName, holder, cooldown });
+}
+
+/**
  * Replaces the engine's name for a busy lock, which has the namespace.
  * @internal
  */

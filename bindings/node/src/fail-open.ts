@@ -2,7 +2,6 @@
 
 import { follow } from "./abort";
 import { FailedOpen } from "./acquire";
-import { openScopes } from "./db/scope";
 import type { StoreError } from "./errors";
 import { workFailed } from "./grant";
 import * as input from "./input";
@@ -143,7 +142,7 @@ export class FailOpenLock {
     work: Work<Unprotected, T>,
   ): Promise<T> {
     const controller = new AbortController();
-    const stopFollowing = follow(controller, [options?.signal, openScopes()[0]?.outer.session.lost]);
+    const stopFollowing = follow(controller, [options?.signal]);
     try {
       return await work(new Unprotected(this.#name, outage, controller.signal));
     } catch (error) {

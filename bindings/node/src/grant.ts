@@ -91,6 +91,16 @@ export class Grant {
     }
   }
 
+  /** Asks the store, and throws if the lease is lost. An outage is no loss. */
+  async confirm(): Promise<void> {
+    try {
+      await call("confirmLease", this.handle);
+    } catch (error) {
+      this.#abortIfLoss(error);
+      throw error;
+    }
+  }
+
   /** Calls `onLoss` when the holder should stop, whatever the caller's signal does. The result cancels this. */
   watchLoss(keepsAlive: boolean, onLoss: (reason: Error) => void): () => unknown {
     const inContext = currentContext();

@@ -3,9 +3,10 @@
 import type { Connection } from "./connection";
 import { Block } from "./db/block";
 import { DATABASE_OPTIONS, type DatabaseWork, type Target, targetOf, type Use } from "./db/database";
-import { describeDriver, runAlone, type Step } from "./db/phases";
-import type { Caller } from "./db/scope";
+import { describeDriver, noteSchema, runAlone, type Step } from "./db/phases";
+import { type Caller, refuseMarkerInWork } from "./db/scope";
 import { isPoolWaitLimited, join, type Outcome, type Plan, transact, waitInsideWork } from "./db/transaction";
+import { describeFingerprint, type Fingerprint } from "./fingerprint";
 import { Grant, type Held } from "./grant";
 import * as input from "./input";
 import type { AnyWork, Duration, Work } from "./input";
@@ -17,8 +18,6 @@ import {
   checkFingerprint,
   checkKey,
   type Finding,
-  forgetKey,
-  openAndReport,
   reportAfter,
   reportDuring,
   runWithoutDb,
@@ -29,17 +28,20 @@ import { EncodedResult } from "./result";
 export interface IdempotentOptions {
   /**
    * Describes the request's content, so that a different request with the same key is refused. That caller gets a
-   * `FingerprintMismatchError`.
+   * `FingerprintMismatchError`. `undefined` and `null` are one value, which differs from every text. A call that leaves the
+   * option out matches any request.
    */
-  fingerprint?: string | undefined;
+  fingerprint?: string | null | undefined;
   /** How long to wait while another caller does the work. The default is two TTLs, and at least 10 s. */
   wait?: Duration | undefined;
-  /** How long the result is kept. The default is 24 hours. With `db`, it may be `"forever"`. */
-  remember?: Duration | undefined;
+  /** How long the result is kept, with a unit, as in `"30d"`. The default is 24 hours, or `"forever"` with `db`. */
+  remember?: string | undefined;
   /** How soon a waiting caller takes over from one that dies. The default is 30 s. */
   ttl?: Duration | undefined;
   /** Text that others can read while the work runs, such as the id of its request. */
   note?: string | undefined;
+  /** Accepts a key that would be refused because a part of it seems to be missing, as in `"pay:null"`. */
+  verbatim?: boolean | undefined;
 }
 
 /** An idempotent call with the option `db`. */
@@ -51,15 +53,20 @@ export interface DatabaseCall<Tx> extends Pick<IdempotentCall, "forget"> {
 
 function durationOrForever(value: unknown, label: string): number | "forever" {
   const isForever = typeof value === "string" && invoke("isForever", NO_HANDLE, new Request().text(value)).flag();
-  return isForever ? "forever" : input.duration(value, label);
+  return isForever ? "forever" : input.durationWithUnit(value, label);
+}
+
+function textOrAbsent(value: unknown, label: string): string | undefined {
+  return value === null ? undefined : input.text(value, label);
 }
 
 const OPTIONS = {
-  fingerprint: input.text,
+  fingerprint: textOrAbsent,
   wait: input.duration,
   remember: durationOrForever,
   ttl: input.ttl,
   note: input.text,
+  verbatim: input.flag,
   ...DATABASE_OPTIONS,
 };
 
@@ -94,8 +101,11 @@ export class IdempotentCall {
   readonly #connection: Connection;
   readonly #key: string;
   /** It is not set if the option was left out. */
-  readonly #fingerprint: { readonly value: string | undefined } | undefined;
+  readonly #fingerprint: Fingerprint | undefined;
+  readonly #isVerbatim: boolean;
   readonly #target: Target | undefined;
+  /** Set by `db: false`. */
+  readonly #isUnrelated: boolean;
   readonly #wait: number | undefined;
   readonly #remember: number | "forever" | undefined;
   readonly #ttl: number | undefined;
@@ -104,10 +114,13 @@ export class IdempotentCall {
   /** @internal */
   constructor(connection: Connection, key: unknown, options: unknown) {
     this.#connection = connection;
-    const { fingerprint, wait, remember, ttl, note, db, maxIdle } = input.parseOptions(options, "idempotent", OPTIONS);
+    const parsed = input.parseOptions(options, "idempotent", OPTIONS);
+    const { fingerprint, wait, remember, ttl, note, verbatim = false, db, maxIdle } = parsed;
     this.#key = input.text(key, "the key");
     this.#fingerprint = "fingerprint" in Object(options) ? { value: fingerprint } : undefined;
+    this.#isVerbatim = verbatim;
     this.#target = targetOf(db, maxIdle);
+    this.#isUnrelated = db === false;
     this.#wait = wait;
     this.#remember = remember;
     this.#ttl = ttl;
@@ -116,13 +129,12 @@ export class IdempotentCall {
 
   /**
    * Does the work and stores its result as JSON, or returns the result that another caller has stored. The first caller
-   * gets the parsed JSON too, so a `Date` becomes a string and `undefined` becomes `null` for everyone. If the JSON
-   * lacks data, as that of a `Map` does, the first caller gets the value itself. Work that returns is marked as done,
-   * even after a loss or an abort. If it throws, nothing is stored.
+   * gets the parsed JSON too, so a `Date` becomes a string and `undefined` becomes `null` for everyone. `T` does not
+   * show these conversions, but `Json<T>` does. Work that returns is marked as done, even after a loss or an abort. If it
+   * throws, nothing is stored.
    *
-   * `T` does not show these conversions, but `Json<T>` does. JSON that lacks data, which includes that of `NaN` and
-   * the class of an instance, also logs a warning. If the result is too large or has no JSON form, like a `bigint`,
-   * later callers get a `ResultUnavailableError`. With `db` and `strict`, each of these rolls the work back.
+   * A result is not stored if its JSON would lose or reveal data, as that of a `Map`, a `bigint` or an instance of a class
+   * without `toJSON` would. The first caller then gets the value itself, and later callers get a `ResultUnavailableError`.
    *
    * Without `db`, a crash can repeat the work, so pass the key on to any other system that the work calls.
    */
@@ -132,10 +144,7 @@ export class IdempotentCall {
     const [options, work] = input.optionsAndWork<Lease, T>(args, "run");
     const { signal } = input.parseOptions(options, "run", RUN_OPTIONS);
     const use = this.#target && { ...this.#target, site: new CallSite(work), wait: this.#wait };
-    const findings = this.#findMistakes(work);
-    if (findings.length > 0) {
-      await openAndReport(this.#connection, findings);
-    }
+    this.#refuseMistakes(work);
     if (!use) {
       return await this.#run(work, undefined, { signal, waiting: signal });
     }
@@ -150,7 +159,7 @@ export class IdempotentCall {
         return await this.#run(work, use, { signal, waiting, parent });
       }
       // The transaction still has the key's lease.
-      const again = { fingerprint: this.#fingerprint?.value };
+      const again = { fingerprint: this.#fingerprint };
       const block = new Block(earlier.locks, [earlier], signal);
       const plan = { ...planOf(block, work), held: block, again };
       // A call from inside the work with its own key must find that busy.
@@ -165,22 +174,27 @@ export class IdempotentCall {
 
   /** Removes the result, so that the next caller does the work again. Returns whether the key was done. */
   async forget(): Promise<boolean> {
-    forgetKey(this.#key, this.#connection.id);
     if (this.#target) {
       return await this.#forgetIn(this.#target);
     }
     return (await this.#connection.call("forgetIdempotent", this.#describe())).flag();
   }
 
-  #findMistakes(work: AnyWork<Lease, unknown>): Finding[] {
-    const findings = checkKey(this.#key, work, this.#connection.id);
-    return this.#fingerprint ? [...findings, ...checkFingerprint(this.#fingerprint.value, work)] : findings;
+  #refuseMistakes(work: AnyWork<Lease, unknown>): void {
+    if (!this.#isVerbatim) {
+      checkKey(this.#key, work);
+    }
+    if (this.#fingerprint?.value !== undefined) {
+      checkFingerprint(this.#fingerprint.value, work);
+    }
+    if (!this.#target && !this.#isUnrelated) {
+      refuseMarkerInWork(this.#key);
+    }
   }
 
   /** Writes what `idempotent::read_description` reads. */
   #describe(): Request {
-    const request = new Request().text(this.#key);
-    request.flag(this.#fingerprint?.value !== undefined).text(this.#fingerprint?.value).duration(this.#wait);
+    const request = describeFingerprint(new Request().text(this.#key), this.#fingerprint).duration(this.#wait);
     if (this.#remember === "forever") {
       request.text("FOREVER");
     } else {
@@ -238,6 +252,7 @@ export class IdempotentCall {
       const lookup = reply.number();
       try {
         const handle = invoke("newLookupTransaction", lookup, describeDriver(use.pool)).number();
+        noteSchema(handle, use.pool);
         if (parent) {
           await parent.outer.runPhase(handle, "look");
         } else {

@@ -1,4 +1,4 @@
-// Who holds the locks of a scope, and how the code that a scope's work calls finds that scope.
+// Who holds the locks of a scope.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
@@ -9,6 +9,9 @@ import { invoke } from "./native";
 /** Gives up the scopes that the program can no longer reach. Their leases stay valid. */
 const unreachable = new FinalizationRegistry<number>((handle) => invoke("forgetScope", handle));
 
+/** It is set inside `LockScope.run`. While it is enabled, it slows down every promise of the process. */
+const enclosingRun = new AsyncLocalStorage<{ isOpen: boolean }>();
+let openRuns = 0;
 let lastId = 0;
 
 /**
@@ -18,6 +21,8 @@ let lastId = 0;
 export class Identity {
   /** Tells scopes apart, also before the engine knows them. */
   readonly id = ++lastId;
+  /** Whether the scope was made in the work of another, whose locks it may wait for in vain. */
+  readonly isNested = enclosingRun.getStore()?.isOpen ?? false;
   readonly #connection: Connection;
   readonly #label: string;
   #handle: number | undefined;
@@ -37,78 +42,19 @@ export class Identity {
   }
 }
 
-/** One call of `LockScope.run`. Tasks and callbacks still refer to it after it has ended. */
-interface Frame {
-  readonly connection: Connection;
-  readonly enclosing: Frame | undefined;
-  /** The `LockScope`, or `undefined` once the work has settled. */
-  scope: object | undefined;
-}
-
-const storage = new AsyncLocalStorage<Frame | undefined>();
-/** The number of frames that have not ended. While the storage is enabled, it slows down every promise of the process. */
-let openFrames = 0;
-
-/** Skips the frames that have ended, so that a chain of tasks, each started by the last, does not keep them all. */
-function innermostFrame(): Frame | undefined {
-  let frame = storage.getStore();
-  while (frame !== undefined && frame.scope === undefined) {
-    frame = frame.enclosing;
-  }
-  return frame;
-}
-
 /**
- * Returns this client's innermost scope whose work has called the caller and has not settled.
+ * Runs the work of a scope, so that the scopes that it makes count as nested.
  * @internal
  */
-export function currentLockScope(connection: Connection): object | undefined {
-  for (let frame = storage.getStore(); frame !== undefined; frame = frame.enclosing) {
-    if (frame.connection === connection && frame.scope !== undefined) {
-      return frame.scope;
-    }
-  }
-  return undefined;
-}
-
-/**
- * Makes a scope the current one of its client until the work has settled.
- * @internal
- */
-export async function withLockScope<T>(
-  connection: Connection,
-  scope: object,
-  work: () => T | PromiseLike<T>,
-): Promise<T> {
-  const frame: Frame = { connection, enclosing: innermostFrame(), scope };
-  openFrames++;
+export async function runInScope<T>(work: () => T | PromiseLike<T>): Promise<T> {
+  const run = { isOpen: true };
+  openRuns++;
   try {
-    return await storage.run(frame, work);
+    return await enclosingRun.run(run, work);
   } finally {
-    frame.scope = undefined;
-    if (--openFrames === 0) {
-      storage.disable();
+    run.isOpen = false;
+    if (--openRuns === 0) {
+      enclosingRun.disable();
     }
   }
-}
-
-function inFrame<T>(frame: Frame | undefined, callback: () => T): T {
-  return openFrames === 0 || storage.getStore() === frame ? callback() : storage.run(frame, callback);
-}
-
-/**
- * Runs code that has no current scope, whoever has called it.
- * @internal
- */
-export function outsideLockScopes<T>(callback: () => T): T {
-  return inFrame(undefined, callback);
-}
-
-/**
- * Returns a function that runs a callback with the scopes that are current now.
- * @internal
- */
-export function captureLockScopes(): <T>(callback: () => T) => T {
-  const frame = storage.getStore();
-  return (callback) => inFrame(frame, callback);
 }

@@ -13,6 +13,7 @@ export {
   fenceTable,
   type JoinOptions,
   type TransactionOf,
+  type WithoutDb,
 } from "./db/database";
 export { fromDrizzle } from "./db/orms/drizzle";
 export { fromKnex } from "./db/orms/knex";

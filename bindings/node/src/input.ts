@@ -2,6 +2,7 @@
 
 import { LeaseholdError } from "./errors";
 import { Request } from "./message";
+import { refuse } from "./mistakes";
 import { invoke, NO_HANDLE } from "./native";
 
 /** A number of milliseconds, or text with a unit such as `"30s"`, `"1h30m"` or `"500ms"`. */
@@ -111,6 +112,16 @@ export function duration(value: unknown, label: string): number {
     throw new TypeError(`${label} must be ${forms}, not ${describe(value)}`);
   }
   return value;
+}
+
+/** Like `duration`, for a time that keeps work from being repeated. Seconds taken for milliseconds would go unnoticed. */
+export function durationWithUnit(value: unknown, label: string): number {
+  const millis = duration(value, label);
+  if (typeof value === "number" && millis > 0) {
+    const advice = `write "${millis}s" for seconds, or "${millis}ms" for milliseconds`;
+    refuse({ mistake: "missing-unit", details: { setting: label, value: String(millis), advice } });
+  }
+  return millis;
 }
 
 export function ttl(value: unknown, label: string): number {

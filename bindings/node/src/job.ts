@@ -2,7 +2,7 @@
 
 import type { Connection } from "./connection";
 import { DATABASE_OPTIONS, type DatabaseWork, type Target, targetOf, type Use } from "./db/database";
-import type { Caller } from "./db/scope";
+import { type Caller, refuseMarkerInWork } from "./db/scope";
 import { databaseError } from "./errors";
 import { type Holder, readHolder } from "./info";
 import * as input from "./input";
@@ -10,7 +10,7 @@ import type { AnyWork, Duration, Work } from "./input";
 import { BegunRun, type JobRun } from "./job-run";
 import { log } from "./log";
 import { type Reply, Request } from "./message";
-import { CallSite, checkKey, openAndReport, runWithoutDb } from "./mistakes";
+import { CallSite, checkKey, runWithoutDb } from "./mistakes";
 import { call, invoke, settle } from "./native";
 import { Schedule } from "./schedule";
 
@@ -32,8 +32,8 @@ export interface JobOptions {
   tolerance?: Duration | undefined;
   /** With `"start"`, a run that fails or crashes is not repeated. */
   after?: "success" | "start" | undefined;
-  /** How long a success is remembered. The default is two periods, or 30 days for a key. */
-  remember?: Duration | undefined;
+  /** How long a success is remembered, with a unit. The default is two periods, or ten years for a key. */
+  remember?: string | undefined;
   /** Waits this long for a run in progress, and then runs if the job is still not done. */
   wait?: Duration | undefined;
   /** Stays this long if the job cannot start, and takes over if the run in progress dies. */
@@ -42,8 +42,8 @@ export interface JobOptions {
   retries?: number | undefined;
   /** The delay before the first retry, which doubles with each further one. The default is a minute. */
   retryDelay?: Duration | undefined;
-  /** Keeps others out for this long from the start, even if the work ends sooner. */
-  atLeast?: Duration | undefined;
+  /** Keeps others out for this long from the start, even if the work ends sooner. It needs a unit, as in `"5m"`. */
+  atLeast?: string | undefined;
   /** Aborts the run's signal after this long, and stops its renewals. */
   atMost?: Duration | undefined;
   /** With `"release"`, a failure drops the cooldown and the start marker, so that another host can retry. */
@@ -54,6 +54,8 @@ export interface JobOptions {
   ttl?: Duration | undefined;
   /** One line of text that others see beside the holder. */
   note?: string | undefined;
+  /** Accepts a key or a period that would be refused as a likely mistake, such as a key with the word `null`. */
+  verbatim?: boolean | undefined;
 }
 
 export interface RunOptions {
@@ -109,17 +111,18 @@ const JOB_OPTIONS = {
   tz: input.text,
   tolerance: input.duration,
   after: input.text,
-  remember: input.duration,
+  remember: input.durationWithUnit,
   wait: input.duration,
   standby: input.duration,
   retries: input.count,
   retryDelay: input.duration,
-  atLeast: input.duration,
+  atLeast: input.durationWithUnit,
   atMost: input.duration,
   onFail: input.text,
   overdue: input.duration,
   ttl: input.ttl,
   note: input.text,
+  verbatim: input.flag,
 };
 const SCHEDULE_OPTIONS = { catchUp: input.duration, stopGrace: input.duration };
 /** @internal */
@@ -172,6 +175,8 @@ export class Job {
   readonly #name: string;
   readonly #settings: Settings;
   readonly #target: Target | undefined;
+  /** Set by `db: false`. */
+  readonly #isUnrelated: boolean;
 
   /** @internal */
   constructor(connection: Connection, name: unknown, options: unknown) {
@@ -179,6 +184,7 @@ export class Job {
     this.#name = input.text(name, "the job's name");
     const { db, maxIdle, ...settings } = input.parseOptions(options, "job", { ...JOB_OPTIONS, ...DATABASE_OPTIONS });
     this.#target = targetOf(db, maxIdle);
+    this.#isUnrelated = db === false;
     this.#settings = db ? { ...settings, db: true } : settings;
   }
 
@@ -195,9 +201,12 @@ export class Job {
     const [options, work] = input.optionsAndWork<JobRun, T>(args, "run");
     const { signal } = input.parseOptions(options, "run", RUN_OPTIONS);
     const use = this.#use(work);
-    const findings = this.#settings.key === undefined ? [] : checkKey(this.#settings.key, work);
-    if (findings.length > 0) {
-      await openAndReport(this.#connection, findings);
+    const { key, verbatim } = this.#settings;
+    if (key !== undefined && !verbatim) {
+      checkKey(key, work);
+    }
+    if (!use && !this.#isUnrelated) {
+      refuseMarkerInWork(this.#name);
     }
     const parent = use?.owner?.sender();
     if (!parent) {

@@ -1,6 +1,6 @@
 // What user code gets while it holds a lock.
 
-import type { Grant, Held } from "./grant";
+import type { Held } from "./grant";
 import { Request } from "./message";
 import type { Operation } from "./native";
 
@@ -48,13 +48,13 @@ export class Lease {
 
 /** A lease that its holder must release, with `release()` or `await using`. */
 export class AcquiredLease extends Lease implements AsyncDisposable {
-  readonly #grant: Grant;
+  readonly #release: (operation: Operation) => Promise<void>;
   #released: Promise<void> | undefined;
 
   /** @internal */
-  constructor(grant: Grant) {
-    super(grant);
-    this.#grant = grant;
+  constructor(held: Held, release: (operation: Operation) => Promise<void>) {
+    super(held);
+    this.#release = release;
   }
 
   /**
@@ -76,7 +76,7 @@ export class AcquiredLease extends Lease implements AsyncDisposable {
       await this.#released.catch(() => undefined);
       return;
     }
-    this.#released = this.#grant.end(operation, withoutCooldown());
+    this.#released = this.#release(operation);
     await this.#released;
   }
 }

@@ -2,13 +2,15 @@
 
 import { LOCK_OPTIONS } from "./acquire";
 import type { Connection } from "./connection";
-import { DATABASE_OPTIONS, refuseDatabase, targetOf } from "./db/database";
+import { DATABASE_OPTIONS, onlyWithoutDb, targetOf } from "./db/database";
 import type { Identity } from "./identity";
 import * as input from "./input";
 import { Lock, type LockDescription, type ReadWriteLock } from "./lock";
 import type { LockOptions } from "./lock-options";
 
 const EXCLUSIVE_OPTIONS = { ...LOCK_OPTIONS, ...DATABASE_OPTIONS };
+const READ_WRITE_OPTIONS = { ...LOCK_OPTIONS, db: onlyWithoutDb("readWriteLock") };
+const SEMAPHORE_OPTIONS = { ...LOCK_OPTIONS, db: onlyWithoutDb("semaphore") };
 
 /** @internal */
 export function lockName(name: unknown): string {
@@ -29,37 +31,40 @@ export class LockFactory {
   exclusive(name: string | readonly string[], options: LockOptions | undefined): Lock {
     const { db, maxIdle, ...parsed } = input.parseOptions(options, "lock", EXCLUSIVE_OPTIONS);
     const target = targetOf(db, maxIdle);
+    const isUnrelated = db === false;
     if (!Array.isArray(name)) {
-      return this.#lock({ kind: "mutex", names: [lockName(name)], options: parsed, target });
+      return this.#lock({ kind: "mutex", names: [lockName(name)], options: parsed, target, isUnrelated });
     }
     if (name.length === 0) {
       throw new TypeError("lock() needs at least one name, but the array is empty");
     }
-    return this.#lock({ kind: "all", names: Array.from(name, lockName), options: parsed, target });
+    return this.#lock({ kind: "all", names: Array.from(name, lockName), options: parsed, target, isUnrelated });
   }
 
   readWrite(name: string, options: LockOptions | undefined): ReadWriteLock {
-    refuseDatabase(options, "readWriteLock");
     const names = [lockName(name)];
-    const parsed = input.parseOptions(options, "readWriteLock", LOCK_OPTIONS);
+    const { db, ...parsed } = input.parseOptions(options, "readWriteLock", READ_WRITE_OPTIONS);
+    const isUnrelated = db === false;
     return {
-      read: this.#lock({ kind: "read", names, options: parsed }),
-      write: this.#lock({ kind: "write", names, options: parsed }),
+      read: this.#lock({ kind: "read", names, options: parsed, isUnrelated }),
+      write: this.#lock({ kind: "write", names, options: parsed, isUnrelated }),
     };
   }
 
   semaphore(name: string, permits: number, options: LockOptions | undefined): Lock {
-    refuseDatabase(options, "semaphore");
+    const { db, ...parsed } = input.parseOptions(options, "semaphore", SEMAPHORE_OPTIONS);
     return this.#lock({
       kind: "semaphore",
       names: [lockName(name)],
       permits: input.permits(permits, "permits"),
-      options: input.parseOptions(options, "semaphore", LOCK_OPTIONS),
+      options: parsed,
+      isUnrelated: db === false,
     });
   }
 
-  #lock({ kind, names, permits = 0, options, target }: Omit<LockDescription, "identity" | "failsOpen">): Lock {
+  #lock(description: Omit<LockDescription, "identity" | "failsOpen">): Lock {
+    const { kind, names, permits = 0, options, target, isUnrelated } = description;
     // With a spread before `identity`, V8 gives each description a hidden class of its own, which slows every read of it.
-    return new Lock(this.#connection, { kind, names, permits, options, target, identity: this.#identity });
+    return new Lock(this.#connection, { kind, names, permits, options, target, isUnrelated, identity: this.#identity });
   }
 }

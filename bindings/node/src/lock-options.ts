@@ -9,8 +9,8 @@ export interface LockOptions {
   ttl?: Duration | undefined;
   /** When the renewals stop, so that a process that hangs does not keep the lock forever. */
   maxHold?: Duration | undefined;
-  /** Keeps others out for this long from the grant, even if the lock is released sooner. */
-  atLeast?: Duration | undefined;
+  /** Keeps others out for this long from the grant, even if the lock is released sooner. It needs a unit, as in `"5m"`. */
+  atLeast?: string | undefined;
   /** One line of text that others see beside the holder. */
   note?: string | undefined;
   /** Grants the lock in strict order of arrival. Between processes, that covers the first 16 waiters of each client. */

@@ -1,24 +1,23 @@
 // Locks of every kind: exclusive, read, write, a semaphore's permit, and several at once.
 
-import { onAbort } from "./abort";
 import { acquire, type Waiting, type WantedLock } from "./acquire";
 import type { Connection } from "./connection";
 import { Block } from "./db/block";
 import type { DatabaseWork, Target, Use } from "./db/database";
-import { type Claim, waitLimit } from "./db/kept";
+import { type Claim, defaultLimit } from "./db/kept";
 import type { Outer } from "./db/outer";
 import { isLeftOver, openScopes, type Scope, scopeOn } from "./db/scope";
 import { join, type Outcome, type Plan, transact } from "./db/transaction";
-import { BusyError, ConfigError, databaseError } from "./errors";
+import { BusyError, ConfigError, databaseError, withHint } from "./errors";
 import { FailOpenLock } from "./fail-open";
-import { Grant, type GrantOptions } from "./grant";
+import { Grant } from "./grant";
 import * as input from "./input";
 import type { AnyWork, Work } from "./input";
 import { AcquiredLease, Lease, withoutCooldown } from "./lease";
 import type { AcquireOptions, LockOutcome } from "./lock-options";
 import { log } from "./log";
 import { Request } from "./message";
-import { CallSite, openAndReport } from "./mistakes";
+import { CallSite, refuse } from "./mistakes";
 import { invoke, NO_HANDLE } from "./native";
 
 /** The two sides of a read-write lock. */
@@ -42,9 +41,16 @@ export interface DatabaseLock<Tx> {
 /** @internal */
 export interface LockDescription extends WantedLock {
   readonly target?: Target | undefined;
+  /** Set by `db: false`. */
+  readonly isUnrelated: boolean;
 }
 
-const PASS_TX = "inside other work, give the lock that work's tx as db";
+const PASS_TX =
+  "give the lock the work's tx as db; if a limiter or queue that requests share has started it, queue " +
+  "AsyncResource.bind(callback) there";
+const OLD_SNAPSHOT =
+  "write db: false if the lock guards nothing in this database, or else give it the work's tx as db, or use READ COMMITTED";
+const PASS_SCOPE = "each call of client.scope() returns another holder; to take a lock again, pass its scope to inner code";
 const ACQUIRE_OPTIONS = { wait: input.duration, signal: input.signal };
 
 function valueOf<T>(outcome: Outcome<T>): T {
@@ -73,18 +79,28 @@ async function runUnder<T>(grant: Grant, work: AnyWork<Lease, T>): Promise<T> {
   return value;
 }
 
-/** Runs a block without `db` inside a transaction. The next holder must not read before that has committed. */
-async function runKept<T>(outer: Outer, block: Block, work: AnyWork<Lease, T>): Promise<T> {
-  const stopListening = onAbort(outer.session.lost, () => {
-    block.interrupt(outer.session.lost.reason);
-  });
+/** Runs a block without `db` inside a transaction. Its release comes too late to tell its caller of a loss. */
+async function runKept<T>(block: Block, work: () => T | PromiseLike<T>): Promise<T> {
   return await block.run(async () => {
-    try {
-      return await work(new Lease(block));
-    } finally {
-      stopListening?.();
-      outer.keep(block.grants);
-    }
+    const value = await work();
+    await Promise.all(block.grants.map((grant) => grant.confirm()));
+    return value;
+  });
+}
+
+/** Like `runKept`, for a block that lasts until its holder releases it. */
+function acquireKept(block: Block): Promise<AcquiredLease> {
+  return new Promise((resolve, reject) => {
+    const ended = runKept(block, () => {
+      return new Promise<void>((leave) => {
+        const release = async (): Promise<void> => {
+          leave();
+          await ended;
+        };
+        resolve(new AcquiredLease(block, release));
+      });
+    });
+    ended.catch(reject);
   });
 }
 
@@ -142,13 +158,20 @@ export class Lock {
     }
   }
 
-  /** Takes the lock for `await using`, or for code that cannot be one function. It is renewed until it is released. */
+  /**
+   * Takes the lock for `await using`, or for code that cannot be one function. It is renewed until it is released. Inside
+   * work with `db`, an exclusive lock also stays held until that transaction has ended.
+   */
   async acquire(options?: AcquireOptions): Promise<AcquiredLease> {
     if (this.#description.target) {
       throw databaseError("acquire() cannot tell when to commit the transaction of db", "use run(), or remove db");
     }
     const { wait, signal } = input.parseOptions(options, "acquire", ACQUIRE_OPTIONS);
-    return new AcquiredLease(await this.#take({ wait, signal }, false));
+    const held = await this.#hold({ wait, signal }, false);
+    if (held instanceof Block) {
+      return await acquireKept(held);
+    }
+    return new AcquiredLease(held, (operation) => held.end(operation, withoutCooldown()));
   }
 
   /** Like `acquire`, but resolves to `undefined` if the lock is busy. */
@@ -182,7 +205,7 @@ export class Lock {
 
   /** `given` is the application's own function, which warnings name. */
   async #run<T>(waiting: Waiting, work: AnyWork<Lease, T>, given: AnyWork<Lease, T>): Promise<T> {
-    const { kind, target } = this.#description;
+    const { target } = this.#description;
     if (target) {
       const use = { ...target, site: new CallSite(given), wait: waiting.wait };
       if (this.#isFencedElsewhere(target)) {
@@ -190,68 +213,63 @@ export class Lock {
       }
       return await this.#runInDatabase(use, waiting, work);
     }
-    const outer = openScopes()[0]?.outer;
+    const held = await this.#hold(waiting, true);
+    return await (held instanceof Block ? runKept(held, () => work(new Lease(held))) : runUnder(held, work));
+  }
+
+  /** Takes a lock without `db`. If it is a block, the transaction in the caller's context has its leases. */
+  async #hold(waiting: Waiting, keepsAlive: boolean): Promise<Block | Grant> {
+    const { kind, isUnrelated } = this.#description;
+    const outer = isUnrelated ? undefined : openScopes()[0]?.outer;
     // A semaphore has no name that a transaction could keep.
     if (!outer || kind === "semaphore") {
-      return await runUnder(await this.#take(waiting, true), work);
+      return await this.#take(waiting, keepsAlive);
     }
-    const held = await outer.locks.enter(this.#claim(waiting), this.#grantOptions(waiting, true));
-    if (held instanceof Block) {
-      return await runKept(outer, held, work);
+    this.#refuseOldSnapshot(outer);
+    const held = await outer.locks.enter(this.#claim(waiting, keepsAlive));
+    if (held instanceof Grant) {
+      held.deliver();
     }
-    held.deliver();
-    return await runUnder(held, work);
+    return held;
+  }
+
+  /** A scope that has passed the lock's fence in this transaction knows that the snapshot is new enough. */
+  #refuseOldSnapshot(outer: Outer): void {
+    const lock = this.#description;
+    if (outer.hasSnapshot && !(lock.identity && outer.locks.hasOwnFence(this.#connection, lock))) {
+      refuse({ mistake: "old-snapshot", details: { name: lock.names.join(", "), advice: OLD_SNAPSHOT } });
+    }
   }
 
   async #runInDatabase<T>(use: Use, waiting: Waiting, work: AnyWork<Lease, T>): Promise<T> {
-    const parent = use.owner ? use.owner.sender() : scopeOn(use.pool);
-    if (!use.owner && isLeftOver(use.pool)) {
-      await openAndReport(this.#connection, [use.site.finding("leftover-work", { advice: PASS_TX })]);
-    }
+    const parent = use.owner?.sender();
     if (!parent) {
+      this.#refuseInsideWork(use);
       return await this.#commit(use, waiting, work);
     }
-    if (parent.outer.pool.orm !== use.pool.orm) {
-      // Its work would get a `tx` of another type, or one without the extensions or the schema that it expects.
-      throw databaseError(
-        "the lock cannot join the work around it, whose db reaches the same pool through another object",
-        "give the lock that work's tx as db",
-      );
+    return await parent.inTurn(waiting.signal, async (signal) => {
+      const block = await parent.outer.locks.join(this.#claim({ wait: waiting.wait, signal }, true), waiting.signal);
+      return await block.run(() => joinAll(parent, block, block.grants, use, (tx) => work(new Lease(block), tx)));
+    });
+  }
+
+  /** Only the caller knows whether it is a part of the work in its context, or another request's callback. */
+  #refuseInsideWork({ pool, site }: Use): void {
+    if (isLeftOver(pool)) {
+      refuse(site.finding("leftover-work", { advice: PASS_TX }));
     }
-    let hasStarted = false as boolean;
-    const joinParent = async (signal: AbortSignal): Promise<T> => {
-      if (!use.owner) {
-        const details = { name: this.#description.names.join(", "), advice: PASS_TX };
-        await openAndReport(this.#connection, [{ mistake: "inferred-join", details }]);
-      }
-      const block = await parent.outer.locks.join(this.#claim({ wait: waiting.wait, signal }), waiting.signal);
-      const start = (tx: unknown): T | PromiseLike<T> => {
-        hasStarted = true;
-        return work(new Lease(block), tx);
-      };
-      return await block.run(() => joinAll(parent, block, block.grants, use, start));
-    };
-    try {
-      if (use.owner) {
-        return await parent.inTurn(waiting.signal, joinParent);
-      }
-      return await parent.inTurnUnlessReturned(waiting.signal, joinParent);
-    } catch (error) {
-      if (hasStarted || use.owner || !parent.hasLeftBehind(error)) {
-        throw error;
-      }
-      // The call has outlived the work that made it.
-      return await this.#runInDatabase(use, waiting, work);
+    if (scopeOn(pool)) {
+      refuse(site.finding("inferred-join", { name: this.#description.names.join(", "), advice: PASS_TX }));
     }
   }
 
   /** Returns whether the lock is reentrant, and its caller has passed its fence in a transaction that it will not join. */
-  #isFencedElsewhere({ owner, pool }: Target): boolean {
+  #isFencedElsewhere({ owner }: Target): boolean {
     const lock = this.#description;
     if (!lock.identity) {
       return false;
     }
-    const joined = (owner ?? scopeOn(pool))?.outer;
+    const joined = owner?.outer;
     return openScopes().some(({ outer }) => outer !== joined && outer.locks.hasOwnFence(this.#connection, lock));
   }
 
@@ -296,27 +314,28 @@ export class Lock {
     return value;
   }
 
-  #claim({ wait, signal }: Waiting): Claim {
-    const around = openScopes().map(({ outer }) => outer.locks);
-    return { client: this.#connection, lock: this.#description, around, wait, signal };
-  }
-
-  #grantOptions({ signal }: Waiting, keepsAlive: boolean): GrantOptions {
-    return { signal, keepsAlive, isReentrant: this.#description.identity !== undefined };
+  #claim({ wait, signal }: Waiting, keepsAlive: boolean): Claim {
+    return { client: this.#connection, lock: this.#description, wait, signal, keepsAlive };
   }
 
   /** Takes the lock in the store, even if a transaction of the caller keeps it. */
   async #take({ wait, signal }: Waiting, keepsAlive: boolean): Promise<Grant> {
-    const claim = this.#claim({ wait, signal });
-    if (claim.around.length > 0) {
+    const lock = this.#description;
+    const isInTransaction = !lock.isUnrelated && openScopes().length > 0;
+    const isInOtherScope = lock.identity?.isNested ?? false;
+    let limit = wait;
+    if (wait === undefined && (isInTransaction || isInOtherScope)) {
       signal?.throwIfAborted();
-      await this.#connection.handle();
+      limit = await defaultLimit(this.#connection, lock);
     }
-    const limit = waitLimit(claim);
-    const isDefaultLimit = wait === undefined && limit !== undefined;
-    const reply = await acquire(this.#connection, this.#description, { wait: limit, signal, isDefaultLimit });
-    const grant = Grant.read(reply, this.#grantOptions(claim, keepsAlive));
-    grant.deliver();
-    return grant;
+    const isDefaultLimit = limit !== wait && isInTransaction;
+    try {
+      const reply = await acquire(this.#connection, lock, { wait: limit, signal, isDefaultLimit });
+      const grant = Grant.read(reply, { signal, keepsAlive, isReentrant: lock.identity !== undefined });
+      grant.deliver();
+      return grant;
+    } catch (error) {
+      throw isInOtherScope && error instanceof BusyError ? withHint(error, PASS_SCOPE) : error;
+    }
   }
 }

@@ -1,5 +1,5 @@
 // Reports calls that are valid, but probably give a wrong result. The engine has the checks and the texts, and decides
-// between a warning, which each place gets once, and the error of `strict`.
+// between an error and a warning, which each place gets once.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
@@ -57,7 +57,7 @@ async function trackWithoutDb<T>(work: () => T | PromiseLike<T>): Promise<T> {
   }
 }
 
-function send({ mistake, place, details }: Finding, moment: "before" | "during" | "after", isStrict: boolean): void {
+function send({ mistake, place, details }: Finding, moment: "before" | "during" | "after"): void {
   const run = withoutDb.getStore();
   const wouldRepeat = run !== undefined && run.isRunning && run.enclosing === currentWork();
   const entries = Object.entries(details);
@@ -65,7 +65,9 @@ function send({ mistake, place, details }: Finding, moment: "before" | "during" 
   for (const [name, value] of entries) {
     request.text(name).text(value);
   }
-  const transactions = currentWork()?.openTransactions() ?? [];
+  const transactions = moment === "during" ? (currentWork()?.openTransactions() ?? []) : [];
+  // The engine knows which of these transactions have a strict client.
+  const isStrict = false;
   request.text(moment).flag(isStrict).flag(wouldRepeat).number(transactions.length);
   transactions.forEach((transaction) => request.number(transaction));
   const text = invoke("report", NO_HANDLE, request).text();
@@ -75,11 +77,12 @@ function send({ mistake, place, details }: Finding, moment: "before" | "during" 
 }
 
 /**
- * Reports a mistake of a call whose work has not begun. Under `strict`, it throws. The client must be open.
+ * Throws the error for a mistake that is always refused. No transaction around the caller is affected.
  * @internal
  */
-export function reportBefore(client: Connection, finding: Finding): void {
-  send(finding, "before", client.isStrict);
+export function refuse(finding: Finding): never {
+  send({ ...finding, details: { ...locate(new Error()), ...finding.details } }, "before");
+  throw new Error(`the mistake ${finding.mistake} is no refusal; this is a bug in Leasehold`);
 }
 
 /**
@@ -87,7 +90,7 @@ export function reportBefore(client: Connection, finding: Finding): void {
  * @internal
  */
 export function reportDuring(finding: Finding): void {
-  send(finding, "during", false);
+  send(finding, "during");
 }
 
 /**
@@ -95,7 +98,7 @@ export function reportDuring(finding: Finding): void {
  * @internal
  */
 export function reportAfter(finding: Finding): void {
-  send(finding, "after", false);
+  send(finding, "after");
 }
 
 /** Each request makes a new closure, so a function is known by its source. */
@@ -110,7 +113,7 @@ function nameOf(work: AnyFunction): string {
 /** Returns the place in the application at which a call was made, if the stack shows it. */
 function locate(call: Error): Details {
   const frames = (call.stack ?? "").split("\n").slice(1);
-  const caller = frames.find((frame) => !frame.includes(__dirname));
+  const caller = frames.find((frame) => !frame.includes(__dirname) && !frame.includes("node:"));
   return caller === undefined ? {} : { at: caller.trim().replace(/^at /, "") };
 }
 
@@ -134,56 +137,37 @@ export class CallSite {
   }
 }
 
-/** Writes what `mistakes::check` reads. `absent` has the words that a template makes of an absent value. */
+/**
+ * Writes what `mistakes::check` reads. `absent` has the words that a template makes of an absent value. A refusal comes every
+ * time, so the work's name can stand in for its identity.
+ */
 function describeCheck(text: string, work: AnyFunction, absent: string): Request {
-  return new Request().text(text).text(identify(work)).text(nameOf(work)).text(absent).text(OBJECT_AS_TEXT);
+  return new Request().text(text).text(nameOf(work)).text(nameOf(work)).text(absent).text(OBJECT_AS_TEXT);
 }
 
-function readFindings(reply: Reply): Finding[] {
-  const findings = reply.list(() => ({
+function refuseIfFound(reply: Reply): void {
+  const [finding] = reply.list(() => ({
     mistake: reply.text(),
     place: reply.text(),
     details: Object.fromEntries(reply.list(() => [reply.text(), reply.text()] as const)),
   }));
-  if (findings.length === 0) {
-    return findings;
+  if (finding) {
+    refuse(finding);
   }
-  const caller = locate(new Error());
-  return findings.map((finding) => ({ ...finding, details: { ...finding.details, ...caller } }));
 }
 
 /**
- * With the id of a client, this also finds another function for which that has lately used the key.
+ * Refuses a key that was made of an absent value or an object.
  * @internal
  */
-export function checkKey(key: string, work: AnyFunction, client = NO_HANDLE): Finding[] {
-  return readFindings(invoke("checkKey", client, describeCheck(key, work, "undefined null NaN")));
+export function checkKey(key: string, work: AnyFunction): void {
+  refuseIfFound(invoke("checkKey", NO_HANDLE, describeCheck(key, work, "undefined null NaN")));
 }
 
 /**
- * Lets any function of this client use the key.
+ * Refuses a fingerprint that was made of an object. An absent part may be an optional field.
  * @internal
  */
-export function forgetKey(key: string, client: number): void {
-  invoke("forgetKey", client, new Request().text(key));
-}
-
-/**
- * Checks a `fingerprint` option that was passed, even if as `undefined`.
- * @internal
- */
-export function checkFingerprint(fingerprint: string | undefined, work: AnyFunction): Finding[] {
-  const request = describeCheck(fingerprint ?? "undefined", work, "undefined");
-  return readFindings(invoke("checkFingerprint", NO_HANDLE, request));
-}
-
-/**
- * Like `reportBefore`, for a client that may not be open yet, and so has not read `LEASEHOLD_STRICT`.
- * @internal
- */
-export async function openAndReport(client: Connection, findings: readonly Finding[]): Promise<void> {
-  await client.handle();
-  for (const finding of findings) {
-    reportBefore(client, finding);
-  }
+export function checkFingerprint(fingerprint: string, work: AnyFunction): void {
+  refuseIfFound(invoke("checkFingerprint", NO_HANDLE, describeCheck(fingerprint, work, "")));
 }

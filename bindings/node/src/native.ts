@@ -26,6 +26,7 @@ export type Operation =
   | "forgetScope"
   | "acquire"
   | "check"
+  | "confirmLease"
   | "lost"
   | "release"
   | "releaseAfterWork"
@@ -65,7 +66,8 @@ export type Operation =
   | "nestTransaction"
   | "newSweep"
   | "newForget"
-  | "keepLease"
+  | "setSchema"
+  | "hasSnapshot"
   | "connectionWait"
   | "refuseConnection"
   | "startPhase"
@@ -91,8 +93,7 @@ export type Operation =
   | "connectionWaitWithoutLease"
   | "report"
   | "checkKey"
-  | "checkFingerprint"
-  | "forgetKey";
+  | "checkFingerprint";
 
 export const NO_HANDLE = 0;
 const NO_BYTES = new Uint8Array();

@@ -1,8 +1,8 @@
 // Scopes, within which locks are reentrant.
 
 import type { Connection } from "./connection";
-import type { AdapterOptions, Database, DatabaseOptions, JoinOptions, TransactionOf } from "./db/database";
-import { Identity, withLockScope } from "./identity";
+import type { AdapterOptions, Database, DatabaseOptions, JoinOptions, TransactionOf, WithoutDb } from "./db/database";
+import { Identity, runInScope } from "./identity";
 import * as input from "./input";
 import type { Work } from "./input";
 import type { DatabaseLock, Lock, ReadWriteLock } from "./lock";
@@ -17,30 +17,22 @@ import type { LockOptions } from "./lock-options";
  * `lease.signal` aborts.
  */
 export class LockScope {
-  /** @internal */
-  readonly label: string;
-  readonly #connection: Connection;
   readonly #locks: LockFactory;
 
   /** @internal */
   constructor(connection: Connection, label: string) {
-    this.label = label;
-    this.#connection = connection;
     this.#locks = new LockFactory(connection, new Identity(connection, label));
   }
 
   /**
-   * Runs the work. Until that has settled, `client.scope()` returns this scope to all code that the work calls. A task
-   * that outlives the work keeps the leases that it has, but no longer gets this scope.
-   *
-   * The scope is kept in an `AsyncLocalStorage`. A library that queues callbacks may run yours in another request's
-   * context, so pass the scope to inner code yourself. `strict` requires that.
+   * Calls the work with this scope, which the work must pass to inner code. A scope that the work makes with
+   * `client.scope()` is another holder, and its locks wait for two TTLs by default.
    */
   async run<T>(work: Work<LockScope, T>): Promise<T> {
     if (typeof work !== "function") {
       throw new TypeError(`a scope's run() takes only a function, not ${input.describe(work)}`);
     }
-    return await withLockScope(this.#connection, this, () => work(this));
+    return await runInScope(() => work(this));
   }
 
   /**
@@ -56,7 +48,7 @@ export class LockScope {
    * Returns an exclusive lock that this scope may take again. The options of its first call apply until its release. A
    * warning says so if a later call asks for more. Unlike `Client.lock`, it takes only one name.
    */
-  lock(name: string, options?: LockOptions): Lock;
+  lock(name: string, options?: LockOptions & WithoutDb): Lock;
   lock(name: string, options?: LockOptions): Lock | DatabaseLock<unknown> {
     if (Array.isArray(name)) {
       throw new TypeError("a scope's lock() takes one name: use client.lock() for several, which is not reentrant");
@@ -65,12 +57,12 @@ export class LockScope {
   }
 
   /** Returns a reentrant read-write lock. A writer may also read, but a reader that asks to write gets a `ConfigError`. */
-  readWriteLock(name: string, options?: LockOptions): ReadWriteLock {
+  readWriteLock(name: string, options?: LockOptions & WithoutDb): ReadWriteLock {
     return this.#locks.readWrite(name, options);
   }
 
   /** Returns a semaphore, of which all calls in this scope share one permit. */
-  semaphore(name: string, permits: number, options?: LockOptions): Lock {
+  semaphore(name: string, permits: number, options?: LockOptions & WithoutDb): Lock {
     return this.#locks.semaphore(name, permits, options);
   }
 }

@@ -8,7 +8,7 @@ import type { Finding } from "./mistakes";
 
 /**
  * The type that a result has after it has been stored as JSON, which is what the callers of an idempotent call get. A `Date`
- * is a `string` in it, and an object has no methods. Use it as in `(await call.run(work)) as unknown as Json<Payment>`.
+ * is a `string` in it. Use it as in `(await call.run(work)) as unknown as Json<Payment>`.
  */
 export type Json<T> = unknown extends T
   ? T
@@ -29,64 +29,68 @@ export type Json<T> = unknown extends T
 type Omitted = undefined | void | symbol | ((...args: never[]) => unknown);
 type JsonMember<T> = unknown extends T ? T : T extends Omitted ? undefined : Json<T>;
 
-function hasGetter(prototype: object | null): boolean {
-  // The root of the chain has the getter `__proto__`.
-  if (prototype === null || Object.getPrototypeOf(prototype) === null) {
-    return false;
-  }
-  const members = Object.values(Object.getOwnPropertyDescriptors(prototype));
-  return members.some((member) => "get" in member) || hasGetter(Object.getPrototypeOf(prototype) as object | null);
+function nameOfClass(value: object): string {
+  const { constructor } = Object.getPrototypeOf(value) as { constructor?: { name?: string } };
+  return constructor?.name ? constructor.name : "a class";
 }
 
-function isWrittenAsObject(value: unknown): value is object {
-  return typeof value === "object" && value !== null && !Array.isArray(value) && !types.isBoxedPrimitive(value);
+/** Also recognises arrays of another realm. Only the prototype of `Array` itself is an array. */
+function isPlainArray(value: object): value is unknown[] {
+  return Array.isArray(value) && Array.isArray(Object.getPrototypeOf(value));
 }
 
-/** Names a value whose JSON lacks some of its data. It sees the value after `toJSON`, which is a deliberate conversion. */
-function nameIfLossy(value: unknown): string | undefined {
-  if (typeof value === "number") {
-    return Number.isFinite(value) ? undefined : String(value);
-  }
-  if (!isWrittenAsObject(value)) {
-    return undefined;
-  }
-  const tag = Object.prototype.toString.call(value).slice("[object ".length, -1);
-  if (tag !== "Object") {
-    return `an instance of ${tag}`;
+/** A function under a symbol is no data. Prisma adds one for `util.inspect`. */
+function hasDataUnderSymbol(value: object): boolean {
+  const isData = (key: symbol): boolean =>
+    Object.prototype.propertyIsEnumerable.call(value, key) && typeof Reflect.get(value, key) !== "function";
+  return Object.getOwnPropertySymbols(value).some(isData);
+}
+
+/** Nothing shows whether a class hides fields from its responses, as with `@Exclude()`, so no instance is safe. */
+function describeObjectIfLossy(value: object): string | undefined {
+  if (isPlainArray(value)) {
+    // The indexes come first.
+    const lastKey = Object.keys(value).at(-1) ?? "0";
+    return /^\d+$/.test(lastKey) ? undefined : "an array with named properties";
   }
   if (isPlainObject(value)) {
-    return undefined;
+    return hasDataUnderSymbol(value) ? "a property whose key is a symbol" : undefined;
   }
-  const hidesData = Object.keys(value).length === 0 || hasGetter(Object.getPrototypeOf(value) as object);
-  return hidesData ? `an instance of ${value.constructor.name}` : undefined;
+  return types.isBoxedPrimitive(value) ? describeIfLossy(value.valueOf()) : `an instance of ${nameOfClass(value)}`;
 }
 
-/** Returns the class of an object whose JSON is plain data, unless it is a plain object itself. */
-function classOf(value: unknown): string | undefined {
-  if (!isWrittenAsObject(value) || isPlainObject(value)) {
-    return undefined;
+/** Describes a value whose JSON would lose or reveal data. It sees the value after `toJSON`, which is deliberate. */
+function describeIfLossy(value: unknown): string | undefined {
+  switch (typeof value) {
+    case "number":
+      return Number.isFinite(value) ? undefined : String(value);
+    case "bigint":
+    case "function":
+    case "symbol":
+      return `a ${typeof value}`;
+    case "object":
+      return value === null ? undefined : describeObjectIfLossy(value);
+    default:
+      return undefined;
   }
-  return (value.constructor as { name: string } | undefined)?.name ?? "Object";
 }
 
 /** @internal */
 export class EncodedResult<T> {
   readonly #value: T;
-  /** It is not set for a value without JSON, as with a `bigint` or a cycle. */
+  /** It is not set for a value that must not be stored. */
   readonly #json: string | undefined;
+  /** The first part of the value that JSON cannot stand for. */
   #lossy: string | undefined;
-  #lostClass: string | undefined;
-  #hasBigint = false;
 
   constructor(value: T) {
     this.#value = value;
     try {
-      this.#json = JSON.stringify(value ?? null, (_, part: unknown) => {
-        this.#hasBigint ||= typeof part === "bigint";
-        this.#lossy ??= nameIfLossy(part);
-        this.#lostClass ??= classOf(part);
-        return part;
+      const json = JSON.stringify(value ?? null, (_, part: unknown) => {
+        this.#lossy ??= describeIfLossy(part);
+        return this.#lossy === undefined ? part : null;
       });
+      this.#json = this.#lossy === undefined ? json : undefined;
     } catch {
       this.#json = undefined;
     }
@@ -96,29 +100,18 @@ export class EncodedResult<T> {
     return request.text(this.#json === undefined ? "UNENCODABLE" : "JSON").text(this.#json);
   }
 
-  /** Describes how later callers get less than the result. The engine itself reports one that is too large or has a cycle. */
+  /** Describes why later callers get no result. The engine itself reports one that is too large or has a cycle. */
   findMistake(name: string): Finding | undefined {
-    if (this.#hasBigint) {
-      const details = { name, cause: "it has a bigint", advice: "return String(id) instead" };
-      return { mistake: "unencodable-result", place: "a bigint", details };
-    }
-    if (this.#json === undefined) {
+    if (this.#lossy === undefined) {
       return undefined;
     }
-    const advice = "return plain objects and arrays, or add a toJSON method";
-    if (this.#lossy !== undefined) {
-      const change = `has ${this.#lossy}, which JSON does not keep`;
-      return { mistake: "changed-result", place: this.#lossy, details: { name, change, advice } };
-    }
-    if (this.#lostClass !== undefined) {
-      const type = this.#lostClass;
-      return { mistake: "class-instance-result", place: type, details: { name, type, advice } };
-    }
-    return undefined;
+    const advice =
+      this.#lossy === "a bigint" ? "return String(id) instead" : "return plain objects and arrays, or add a toJSON method";
+    return { mistake: "unencodable-result", place: this.#lossy, details: { name, cause: `it has ${this.#lossy}`, advice } };
   }
 
-  /** Returns what later callers will get too, unless that has lost data. */
+  /** Returns what later callers will get too, or else the work's own value. */
   forFirstCaller(): T {
-    return this.#json === undefined || this.#lossy !== undefined ? this.#value : (JSON.parse(this.#json) as T);
+    return this.#json === undefined ? this.#value : (JSON.parse(this.#json) as T);
   }
 }

@@ -14,7 +14,7 @@ import {
   failingServer,
   gate,
   isFree,
-  logged,
+  mistake,
   SHORT,
   temporaryDirectory,
   until,
@@ -29,23 +29,32 @@ async function debit({ rowsOf }, tx) {
 
 const times = (count, start) => Promise.all(Array.from({ length: count }, (_, index) => start(index)));
 
-/** The ways to give a lock the transaction around it. */
+/** The ways to lock inside work. */
 const LOCKS = {
   "without db": () => ({}),
-  "with the same pool": (db) => ({ db: db.promise?.() ?? db }),
-  "with tx": (_, tx) => ({ db: tx }),
+  "with tx": (tx) => ({ db: tx }),
 };
+
+/** Opens a pool whose transactions keep no snapshot. */
+async function openReadCommitted(t, open) {
+  const database = await open(t);
+  if (open !== postgres) {
+    const core = database.db.pool ?? database.db;
+    core.on("connection", (connection) => connection.query("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"));
+  }
+  return database;
+}
 
 export function testNesting(open) {
   for (const [kind, optionsOf] of Object.entries(LOCKS)) {
     test(`a lock ${kind} loses no debit of calls that outnumber the pool, and each is undone with its call`, async (t) => {
-      const database = await open(t);
+      const database = await (kind === "with tx" ? open(t) : openReadCommitted(t, open));
       const { db } = database;
       await addEffect(db.promise?.() ?? db);
       const client = clientOf(t);
       const pay = (key, then) =>
         client.idempotent(`pay:${key}`, { db }).run(async (_, tx) => {
-          await client.lock("account", optionsOf(db, tx)).run(() => debit(database, tx));
+          await client.lock("account", optionsOf(tx)).run(() => debit(database, tx));
           assert.ok(!(await isFree(client, "account")));
           return then?.();
         });
@@ -55,26 +64,42 @@ export function testNesting(open) {
       assert.deepEqual(await stepsOf(database), [10]);
       assert.ok(await isFree(client, "account"));
     });
+  }
 
-    test(`blocks of a lock ${kind} take turns in one transaction, also with other sets of names`, async (t) => {
+  test("blocks with tx take turns in one transaction, also with other sets of names", async (t) => {
+    const database = await open(t);
+    const client = clientOf(t);
+    const sets = ["a", ["b", "a"], "a", ["a", "c"], ["a", "b", "c"]];
+    await client.idempotent("pay", { db: database.db }).run(async (_, tx) => {
+      await addEffect(tx);
+      const take = (index) =>
+        client.lock(sets[index], { db: tx }).run((lease) => {
+          assert.deepEqual([...lease.tokens.keys()], [sets[index]].flat().sort());
+          return debit(database, tx);
+        });
+      await times(sets.length, take);
+      await take(0);
+    });
+    assert.deepEqual(await stepsOf(database), [6]);
+    for (const name of ["a", "b", "c"]) {
+      assert.ok(await isFree(client, name));
+    }
+  });
+
+  if (open !== postgres) {
+    test("at REPEATABLE READ, a lock without db is refused, and the work around it commits", async (t) => {
       const database = await open(t);
-      const { db } = database;
       const client = clientOf(t);
-      const sets = ["a", ["b", "a"], "a", ["a", "c"], ["a", "b", "c"]];
-      await client.idempotent("pay", { db }).run(async (_, tx) => {
-        await addEffect(tx);
-        const take = (index) =>
-          client.lock(sets[index], optionsOf(db, tx)).run((lease) => {
-            assert.deepEqual([...lease.tokens.keys()], [sets[index]].flat().sort());
-            return debit(database, tx);
-          });
-        await times(sets.length, take);
-        await take(0);
+      const scope = client.scope();
+      await scope.lock("stock", { db: database.db }).run(async (_, tx) => {
+        const refusal = { ...mistake("LH0543"), message: /db: false.*tx as db/ };
+        await assert.rejects(client.lock("account").run(unexpected), refusal);
+        await assert.rejects(client.lock("account").acquire(), refusal);
+        await assert.rejects(client.readWriteLock("account").read.run(unexpected), refusal);
+        await client.lock("gateway", { db: false }).run(() => addEffect(tx, 1));
+        await scope.lock("stock").run(() => addEffect(tx, 2));
       });
-      assert.deepEqual(await stepsOf(database), [6]);
-      for (const name of ["a", "b", "c"]) {
-        assert.ok(await isFree(client, name));
-      }
+      assert.deepEqual(await stepsOf(database), [1, 2]);
     });
   }
 
@@ -85,7 +110,7 @@ export function testNesting(open) {
     const call = (key, tx, step) =>
       client.idempotent(key, { db: tx }).run((_, tx) => addEffect(tx, step).then(() => step));
     await client.lock("batch", { db }).run(async (_, tx) => {
-      const failing = client.lock("account", { db }).run(() => call("undone", tx, 1).then(fail));
+      const failing = client.lock("account", { db: tx }).run(() => call("undone", tx, 1).then(fail));
       const outcomes = await Promise.allSettled([call("first", tx, 2), failing, call("last", tx, 3)]);
       assert.deepEqual(
         outcomes.map(({ value }) => value),
@@ -156,23 +181,34 @@ export function testNesting(open) {
     const { db, stateOf } = await open(t);
     const client = clientOf(t);
     const before = await stateOf(db);
-    await client.lock("outer", { db }).run(async () => {
-      await client.lock("first", { db }).run(() => {});
-      await assert.rejects(client.lock("second", { db }).run(fail), RangeError);
+    await client.lock("outer", { db }).run(async (_, tx) => {
+      await client.lock("first", { db: tx }).run(() => {});
+      await assert.rejects(client.lock("second", { db: tx }).run(fail), RangeError);
     });
     assert.deepEqual(await stateOf(db), before);
   });
 }
 
 export function testNestingOnce() {
-  for (const [kind, optionsOf] of Object.entries(LOCKS)) {
-    test(`the loss of a lock ${kind} after its block rolls the transaction back`, async (t) => {
-      const database = await postgres(t);
-      const store = `sqlite:${join(temporaryDirectory(t), "locks.db")}`;
-      const client = clientOf(t, store);
-      const paying = client.idempotent("pay", { db: database.db }).run(async (_, tx) => {
-        const lock = client.lock("account", { ttl: SHORT, ...optionsOf(database.db, tx) });
-        const lease = await lock.run((lease) => addEffect(tx).then(() => lease));
+  test("a lock without db that is broken during its block fails, before any renewal has noticed", async (t) => {
+    const database = await postgres(t);
+    const store = `sqlite:${join(temporaryDirectory(t), "locks.db")}`;
+    const client = clientOf(t, store);
+    const paying = client.idempotent("pay", { db: database.db }).run(async (_, tx) => {
+      await client.lock("account", { ttl: "1h" }).run((lease) => addEffect(tx).then(() => breakLease(store, lease)));
+    });
+    await assert.rejects(paying, LeaseLostError);
+    assert.equal(await countEffects(database), 0);
+  });
+
+  test("the loss of a lock after its block rolls the transaction back only if the lock was given tx", async (t) => {
+    const database = await postgres(t);
+    const store = `sqlite:${join(temporaryDirectory(t), "locks.db")}`;
+    const client = clientOf(t, store);
+    const pay = (kind, step) =>
+      client.idempotent(`pay:${step}`, { db: database.db }).run(async (_, tx) => {
+        const lock = client.lock(`account:${step}`, { ttl: SHORT, ...LOCKS[kind](tx) });
+        const lease = await lock.run((lease) => addEffect(tx, step).then(() => lease));
         await breakLease(store, lease);
         await until(() =>
           Promise.resolve()
@@ -180,12 +216,11 @@ export function testNestingOnce() {
             .catch(() => true),
         );
       });
-      await assert.rejects(paying, LeaseLostError);
-      assert.equal(await countEffects(database), 0);
-    });
-  }
+    await Promise.all([assert.rejects(pay("with tx", 1), LeaseLostError), pay("without db", 2)]);
+    assert.deepEqual(await stepsOf(database), [2]);
+  });
 
-  test("a lock without db is kept after its block has thrown, and a warning names db", async (t) => {
+  test("a lock without db is kept after its block has thrown", async (t) => {
     const { db } = await postgres(t);
     const client = clientOf(t);
     await client.idempotent("pay", { db }).run(async () => {
@@ -193,14 +228,14 @@ export function testNestingOnce() {
       assert.ok(!(await isFree(client, "kept-account")));
       assert.equal(await client.lock("kept-account").run((lease) => lease.signal.aborted), false);
     });
-    await until(() => logged.some((message) => message.includes("kept-account") && /\bdb\b/.test(message)));
+    assert.ok(await isFree(client, "kept-account"));
   });
 
   test("a lock without db is not reentrant, and one with db may be taken inside itself", async (t) => {
     const { db } = await postgres(t);
     const client = clientOf(t);
-    await client.lock("stock", { db }).run(async (outer) => {
-      assert.equal(await client.lock("stock", { db }).run((inner) => inner.token), outer.token);
+    await client.lock("stock", { db }).run(async (outer, tx) => {
+      assert.equal(await client.lock("stock", { db: tx }).run((inner) => inner.token), outer.token);
       assert.equal((await client.lock("stock").tryRun(unexpected)).ran, false);
       assert.equal((await client.lock("a").run(() => client.lock("a").tryRun(unexpected))).ran, false);
     });
@@ -257,20 +292,12 @@ export function testNestingOnce() {
     const scope = client.scope();
     const lock = scope.lock("stock", { db: first.db });
     await lock.run(async () => {
-      const inOwnTransaction = client.idempotent("pay", { db: first.db }).run(() => lock.run(unexpected));
-      await assert.rejects(inOwnTransaction, { ...MISUSE, message: /would wait for itself/ });
+      const inOwnTransaction = client.idempotent("pay", { db: first.db });
+      const fenced = inOwnTransaction.run((_, tx) => scope.lock("stock", { db: tx }).run(unexpected));
+      await assert.rejects(fenced, { ...MISUSE, message: /would wait for itself/ });
       await scope.lock("stock", { db: second.db }).run((_, tx) => addEffect(tx));
     });
     assert.equal(await countEffects(second), 1);
-  });
-
-  test("a driver's callback has the scope of its caller", async (t) => {
-    const { db } = await postgres(t);
-    const client = clientOf(t);
-    const scopeInCallback = (tx) => new Promise((resolve) => tx.query("SELECT 1", () => resolve(client.scope())));
-    await client.scope().run(async (scope) => {
-      assert.equal(await client.lock("stock", { db }).run((_, tx) => scopeInCallback(tx)), scope);
-    });
   });
 
   test("fail-open is refused with db, and inside work it keeps its lease or goes without one", async (t) => {
@@ -288,19 +315,36 @@ export function testNestingOnce() {
     assert.deepEqual(await stepsOf(database), [7]);
   });
 
-  test("permits, read locks and handles are released as usual, and a kept write lock lets readers in", async (t) => {
+  test("permits and read locks are released as usual, and a kept write lock lets readers in", async (t) => {
     const { db } = await postgres(t);
     const client = clientOf(t);
     const { read, write } = client.readWriteLock("a");
     await client.idempotent("pay", { db }).run(async () => {
       await client.semaphore("b", 2).run(() => {});
       await read.run(() => {});
-      await (await client.lock("c").acquire()).release();
-      assert.deepEqual(await Promise.all(["a", "b", "c"].map((name) => isFree(client, name))), [true, true, true]);
+      assert.deepEqual(await Promise.all(["a", "b"].map((name) => isFree(client, name))), [true, true]);
       await write.run(() => {});
       assert.equal(await read.run(() => read.run(() => "read")), "read");
     });
     assert.ok(await isFree(client, "a"));
+  });
+
+  test("a lease from acquire lasts until both its release and the end of the transaction", async (t) => {
+    const { db } = await postgres(t);
+    const client = clientOf(t);
+    let unreleased;
+    await client.idempotent("pay", { db }).run(async () => {
+      const first = await client.lock("a").acquire();
+      assert.equal(await client.lock("a").tryAcquire(), undefined);
+      await first.release();
+      assert.ok(!(await isFree(client, "a")));
+      await (await client.lock("a").acquire())[Symbol.asyncDispose]();
+      unreleased = await client.lock("b").acquire();
+    });
+    assert.deepEqual([await isFree(client, "a"), await isFree(client, "b")], [true, false]);
+    assert.equal(unreleased.check(), unreleased.token);
+    await unreleased.release();
+    assert.ok(await isFree(client, "b"));
   });
 
   test("transactions that keep each other's locks stop waiting, even if the wait began first", async (t) => {
@@ -361,15 +405,16 @@ export function testNestingOnce() {
     assert.ok((await isFree(client, "a")) && (await isFree(client, "b")));
   });
 
-  test("after a joined call, a wait without a limit ends after two TTLs", async (t) => {
+  test("inside work, a wait without a limit ends after two TTLs", async (t) => {
     const { db } = await postgres(t);
     const client = clientOf(t);
     const held = await client.lock("busy").acquire();
+    const other = await postgres(t);
     const busy = client.lock("busy", { ttl: "500ms" });
-    await client.lock("batch", { db }).run(async (_, tx) => {
-      await client.idempotent("pay", { db: tx }).run(() => {});
+    await client.lock("batch", { db }).run(async () => {
       await assert.rejects(busy.run(unexpected), BusyError);
       await assert.rejects(busy.acquire(), BusyError);
+      await assert.rejects(client.lock("busy", { ttl: "500ms", db: other.db }).run(unexpected), BusyError);
     });
     await held.release();
   });
@@ -417,21 +462,19 @@ export function testNestingOnce() {
     const database = await postgres(t);
     const { db } = database;
     const client = clientOf(t);
-    const held = await client.lock("busy").acquire();
     const ended = gate();
     const tasks = [];
     let kept;
     await client.idempotent("pay", { db }).run((_, tx) => {
       kept = tx;
       tasks.push(
-        client.lock("busy", { db }).run((_, tx) => addEffect(tx, 1)),
+        ended.passed.then(() => client.idempotent("after").run(() => addEffect(db, 1))),
         ended.passed.then(() => client.lock("later", { db }).run((_, tx) => addEffect(tx, 2))),
         ended.passed.then(() => client.lock("plain").run(() => {})),
         client.lock("long").run(() => ended.passed),
       );
     });
     ended.open();
-    await held.release();
     await Promise.all(tasks);
     assert.deepEqual(await stepsOf(database), [1, 2]);
     assert.ok((await isFree(client, "plain")) && (await isFree(client, "long")));
@@ -446,13 +489,13 @@ export function testNestingOnce() {
     const client = clientOf(t);
     const started = gate();
     let joined;
-    const paying = client.idempotent("pay", { db }).run(async () => {
-      const running = client.lock("a", { db }).run(async (lease, tx) => {
+    const paying = client.idempotent("pay", { db }).run(async (_, outer) => {
+      const running = client.lock("a", { db: outer }).run(async (lease, tx) => {
         await addEffect(tx);
         started.open();
         await untilAborted(lease.signal);
       });
-      joined = Promise.allSettled([running, client.lock("b", { db }).run(unexpected)]);
+      joined = Promise.allSettled([running, client.lock("b", { db: outer }).run(unexpected)]);
       await started.passed.then(fail);
     });
     await assert.rejects(paying, RangeError);
@@ -463,21 +506,20 @@ export function testNestingOnce() {
     assert.equal(await countEffects(database), 0);
   });
 
-  test("a lock that starts after its work has failed is reported, or refused if it was given tx", async (t) => {
+  test("a lock that starts after its work has failed is refused", async (t) => {
     const { db } = await postgres(t);
     const client = clientOf(t);
     const failed = gate();
     let late;
     const paying = client.idempotent("pay", { db }).run((_, tx) => {
-      const take = (db) => failed.passed.then(() => client.lock("account", { db }).run(function leftover() {}));
+      const take = (db) => failed.passed.then(() => client.lock("account", { db }).run(unexpected));
       late = Promise.allSettled([take(db), take(tx)]);
       fail();
     });
     await assert.rejects(paying, RangeError);
     failed.open();
     const [withPool, withTx] = await late;
-    assert.deepEqual([withPool.status, withTx.reason.code], ["fulfilled", MISUSE.code]);
-    assert.ok(logged.some((message) => /leftover .* after the work around it had failed/.test(message)));
+    assert.deepEqual([withPool.reason.code, withTx.reason.code], ["LH0565", MISUSE.code]);
   });
 
   test("a statement that nested work has undone by accident fails the transaction", async (t) => {
@@ -486,7 +528,7 @@ export function testNestingOnce() {
     const client = clientOf(t);
     const [started, sent] = [gate(), gate()];
     const paying = client.idempotent("pay", { db }).run(async (_, tx) => {
-      const nested = client.lock("a", { db }).run(() => (started.open(), sent.passed.then(fail)));
+      const nested = client.lock("a", { db: tx }).run(() => (started.open(), sent.passed.then(fail)));
       await Promise.allSettled([nested, started.passed.then(() => addEffect(tx)).then(sent.open)]);
     });
     await assert.rejects(paying, { ...MISUSE, message: /sent beside it/ });

@@ -8,7 +8,7 @@ import { BusyError, fromDrizzle, fromKnex, fromKysely, fromPrisma, fromTypeOrm, 
 
 import { fail, MISUSE, postgres, unexpected } from "./databases.mjs";
 import { ORMS } from "./orms.mjs";
-import { clientOf, gate, isFree, logged, until } from "./support.mjs";
+import { clientOf, gate, isFree, logged, mistake, until } from "./support.mjs";
 
 const ADAPTERS = { prisma: fromPrisma, drizzle: fromDrizzle, knex: fromKnex, typeorm: fromTypeOrm, kysely: fromKysely };
 const SET_UP = "SET SESSION sql_mode = 'NO_BACKSLASH_ESCAPES', wait_timeout = 777, innodb_lock_wait_timeout = 77";
@@ -89,7 +89,7 @@ function testOrm(open, name) {
     const run = (last) =>
       client.idempotent("outer", { db: db() }).run(async (_, tx) => {
         await Promise.all([
-          client.lock("a", { db: db() }).run((_, inner) => book(inner, "lock")),
+          client.lock("a", { db: tx }).run((_, inner) => book(inner, "lock")),
           client.idempotent("inner", { db: tx }).run((_, inner) => book(inner, "call").then(() => 1)),
           client.job("job", { db: tx, key: "k" }).run((_, inner) => book(inner, "job", "taken")),
         ]);
@@ -142,6 +142,23 @@ function testOrm(open, name) {
     await lock.run((_, tx) => book(tx, "next"));
     assert.deepEqual(await booked(), ["next"]);
   });
+
+  test("the rows of the ORM are replayed", async (t) => {
+    const { db, sql, book, client } = await openOrm(t, open, name);
+    const call = client.idempotent("pay", { db: db() });
+    await call.run((_, tx) => book(tx, "paid").then(() => sql(tx, "SELECT payment FROM bookings")));
+    assert.deepEqual(await call.run(unexpected), [{ payment: "paid" }]);
+  });
+
+  if (open !== postgres) {
+    test("a statement at which MySQL would commit is not sent", async (t) => {
+      const { db, sql, book, booked, client } = await openOrm(t, open, name);
+      const work = (_, tx) => book(tx, "early").then(() => sql(tx, "TRUNCATE effects"));
+      const isRefusal = (error) => (error.cause ?? error).code === "LH0568";
+      await assert.rejects(client.idempotent("pay", { db: db() }).run(work), isRefusal);
+      assert.deepEqual(await booked(), []);
+    });
+  }
 
   test("a lost connection fails only its own call", async (t) => {
     const { db, sql, book, booked, client, database, dialect } = await openOrm(t, open, name, { size: 1 });
@@ -260,7 +277,7 @@ export function testOrmsOnce() {
     describe(name, () => testOrmOnce(name));
   }
 
-  test("a lock does not join through another object on the same pool", async (t) => {
+  test("a lock inside work is refused, also through another object on the same pool", async (t) => {
     const copies = {
       prisma: (orm) => fromPrisma(orm.$extends({})),
       drizzle: (orm) => orm.$client,
@@ -270,7 +287,7 @@ export function testOrmsOnce() {
     for (const [name, copy] of Object.entries(copies)) {
       const { orm, db, client } = await openOrm(t, postgres, name);
       const inner = () => client.lock("b", { db: copy(orm) }).run(unexpected);
-      await assert.rejects(client.lock("a", { db: db() }).run(inner), { ...MISUSE, message: /another object/ });
+      await assert.rejects(client.lock("a", { db: db() }).run(inner), mistake("LH0571"));
     }
   });
 
@@ -288,6 +305,32 @@ export function testOrmsOnce() {
     for (const fault of faults) {
       await assert.rejects(async () => await client.lock("a", { db: { ...db(), ...fault } }).run(() => {}), MISUSE);
     }
+  });
+
+  test("Prisma's records and decimals are replayed, also with computed fields", async (t) => {
+    const { orm, client } = await openOrm(t, postgres, "prisma");
+    const label = { needs: { payment: true }, compute: ({ payment }) => `#${payment}` };
+    const call = client.idempotent("pay", { db: fromPrisma(orm.$extends({ result: { bookings: { label } } })) });
+    const first = await call.run(async (_, tx) => [
+      await tx.bookings.create({ data: { receipt: "r", payment: "p" } }),
+      ...(await tx.$queryRaw`SELECT 49.9::numeric AS total`),
+    ]);
+    assert.deepEqual(first, [{ receipt: "r", payment: "p", label: "#p" }, { total: "49.9" }]);
+    assert.deepEqual(await call.run(unexpected), first);
+  });
+
+  test("an entity of TypeORM reaches only the first caller, and its work commits once", async (t) => {
+    const { DataSource, EntitySchema } = await import("typeorm");
+    const database = await postgres(t);
+    class Effect {}
+    const columns = { step: { type: Number, primary: true } };
+    const entities = [new EntitySchema({ name: "Effect", tableName: "effects", target: Effect, columns })];
+    const orm = await new DataSource({ type: "postgres", extra: database.settings.login, entities }).initialize();
+    t.after(() => orm.destroy());
+    const call = clientOf(t).idempotent("pay", { db: fromTypeOrm(orm) });
+    assert.ok((await call.run((_, tx) => tx.save(tx.create(Effect, { step: 1 })))) instanceof Effect);
+    await assert.rejects(call.run(unexpected), { name: "ResultUnavailableError" });
+    assert.deepEqual(await database.sql("SELECT step FROM effects"), [[1]]);
   });
 
   test("an old Prisma, and Drizzle on a single connection, are refused", async (t) => {

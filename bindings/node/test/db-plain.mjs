@@ -188,16 +188,14 @@ function testAmbientTransactions() {
     const cls = ClsServiceManager.getClsService();
     const request = new AsyncLocalStorage();
     t.after(() => request.disable());
-    const pay = (scope, then) =>
+    const pay = (then) =>
       client.idempotent("pay", { db }).run(async () => {
         assert.deepEqual([cls.get("tenant"), request.getStore()], ["b", 17]);
-        assert.equal(client.scope(), scope);
         await book(host.tx, "outer");
         await client.idempotent("inner", { db }).run(() => book(host.tx, "inner").then(() => 1));
         then?.();
       });
-    const serve = (then) =>
-      cls.runWith({ tenant: "b" }, () => request.run(17, () => client.scope().run((scope) => pay(scope, then))));
+    const serve = (then) => cls.runWith({ tenant: "b" }, () => request.run(17, () => pay(then)));
     await assert.rejects(serve(fail), RangeError);
     await serve();
     assert.deepEqual(await booked(), ["inner", "outer"]);

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 
 import { addEffect, borrow, countEffects, fail, MISUSE, postgres, stepsOf, unexpected } from "./databases.mjs";
-import { clientOf, gate, logged, until } from "./support.mjs";
+import { clientOf, gate, logged, mistake, until } from "./support.mjs";
 
 /** Each sends a statement as an ORM does. Knex and TypeORM take mysql2's connection with callbacks. */
 const ORMS = {
@@ -71,6 +71,9 @@ export function testStatements(open) {
       ["BEGIN; SELECT ';'; COMMIT"],
       ["BEGIN", "BEGIN", "COMMIT", "ROLLBACK"],
     ];
+    if (open === postgres) {
+      scripts.push(["CREATE FUNCTION one() RETURNS integer LANGUAGE sql AS $$ SELECT 1 $$; COMMIT"]);
+    }
     for (const script of scripts) {
       const running = lock.run(async (_, tx) => {
         await addEffect(tx);
@@ -81,6 +84,16 @@ export function testStatements(open) {
       await assert.rejects(running, MISUSE, script.join());
     }
     assert.equal(await countEffects(database), 0);
+  });
+
+  test("DDL is rolled back with the work, or refused where it would commit", async (t) => {
+    const database = await open(t);
+    const lock = clientOf(t).lock("stock", { db: database.db });
+    for (const sql of ["CREATE TABLE bookings (id integer)", "TRUNCATE effects"]) {
+      const running = lock.run((_, tx) => addEffect(tx).then(() => tx.query(sql)).then(fail));
+      await assert.rejects(running, open === postgres ? RangeError : mistake("LH0568"));
+      assert.equal(await countEffects(database), 0);
+    }
   });
 
   test("savepoints, overlapping transactions that commit, and words in strings pass", async (t) => {

@@ -50,6 +50,13 @@ await locks.scope().lock("stock", { db: new pg.Pool() }).run((_, tx) => {
   return [isClient, tx];
 });
 
+locks.lock("stock", { db: false }).failOpen();
+await locks.idempotent("charge", { db: false, fingerprint: null, verbatim: true }).run((lease) => lease.token);
+// @ts-expect-error With `db: false`, there is no transaction.
+await locks.job("report", { db: false }).run((_: unknown, tx: pg.PoolClient) => tx);
+// @ts-expect-error A number could be seconds.
+locks.idempotent("charge", { remember: 86_400 });
+
 // @ts-expect-error A lock with `db` cannot fail open.
 locks.lock("stock", { db: new pg.Pool() }).failOpen();
 // @ts-expect-error Work that may be unprotected cannot count on a token.

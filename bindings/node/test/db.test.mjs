@@ -21,11 +21,13 @@ import mysql from "mysql2";
 import pg from "pg";
 
 import { addEffect, countEffects, DATABASES, fail, MISUSE, postgres, stepsOf, unexpected } from "./databases.mjs";
+import { testContexts } from "./db-contexts.mjs";
 import { testNesting, testNestingOnce } from "./db-nesting.mjs";
 import { testOrms, testOrmsOnce } from "./db-orms.mjs";
 import { testPlainDriver, testPlainOnce, testPlainOrms } from "./db-plain.mjs";
 import { testStatements, testStatementsOnce } from "./db-statements.mjs";
 import { testStrictDriver, testStrictOnce } from "./db-strict.mjs";
+import { testTenants } from "./db-tenants.mjs";
 import {
   breakLease,
   clientOf,
@@ -284,7 +286,7 @@ function testDriver(open) {
     assert.equal(await call(db).run(() => 3), 3);
   });
 
-  test("the signals of the work and of the locks inside it abort when the connection dies", async (t) => {
+  test("the signals of the work and of a lock that has joined it abort when the connection dies", async (t) => {
     const database = await open(t);
     const { db } = database;
     const client = clientOf(t);
@@ -293,10 +295,10 @@ function testDriver(open) {
         await database.terminate(await database.sessionOf(tx));
         await Promise.all(leases.map(({ signal }) => untilAborted(signal)));
       };
-      return client.lock("a", { db }).run((joined) => client.lock("b").run((plain) => cutOff(call, joined, plain)));
+      return client.lock("a", { db: tx }).run((joined) => cutOff(call, joined));
     });
     await assert.rejects(paying);
-    await until(async () => (await isFree(client, "a")) && (await isFree(client, "b")));
+    await until(() => isFree(client, "a"));
   });
 
   testNesting(open);
@@ -466,6 +468,7 @@ describe("db", { concurrency: true }, () => {
   }
   describe("on any database", { concurrency: 1 }, testPackage);
   describe("nested work on any database", { concurrency: 1 }, testNestingOnce);
+  describe("contexts", { concurrency: 1 }, testContexts);
   describe("statements on any database", { concurrency: 1 }, testStatementsOnce);
 });
 
@@ -481,5 +484,6 @@ describe("db with an ORM", { concurrency: true }, () => {
   describe("on MySQL", { concurrency: 1 }, () => testEachOrm(DATABASES["mysql2/promise on MySQL"]));
   describe("on any database", { concurrency: 1 }, testOrmsOnce);
   describe("like a plain transaction", { concurrency: 1 }, testPlainOnce);
+  describe("tenants", { concurrency: 1 }, testTenants);
   describe("mistakes", { concurrency: 1 }, testStrictOnce);
 });

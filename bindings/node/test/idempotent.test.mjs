@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { runInNewContext } from "node:vm";
 
 import { FingerprintMismatchError, ResultUnavailableError } from "leasehold";
 
-import { clientOf, logged, named, REDIS, uniqueName, warningsOf } from "./support.mjs";
+import { clientOf, logged, mistake, named, REDIS, uniqueName, warningsOf } from "./support.mjs";
 
 test("one caller does the work, and all get the same JSON", async (t) => {
   const key = uniqueName();
@@ -55,7 +56,7 @@ test("work that returns is done, although its caller has given up", async (t) =>
   assert.equal(await call.run(assert.fail), "paid");
 });
 
-test("the first caller keeps a result whose JSON loses data, and is warned", async (t) => {
+test("a result whose JSON would lose or reveal data reaches only the first caller", async (t) => {
   class Secretive {
     #id = 1;
     id = () => this.#id;
@@ -64,6 +65,12 @@ test("the first caller keeps a result whose JSON loses data, and is warned", asy
     }
   }
   class Opaque {}
+  // Nothing in an instance shows that a response would hide one of its fields.
+  class User {
+    id = 1;
+    passwordHash = "secret";
+  }
+  class Rows extends Array {}
   const values = {
     Map: new Map([["a", 1]]),
     Set: { tags: [new Set("a")] },
@@ -76,13 +83,19 @@ test("the first caller keeps a result whose JSON loses data, and is warned", asy
     Infinity: [Infinity],
     Secretive: new Secretive(),
     Opaque: new Opaque(),
+    User: { page: { users: [new User()] } },
+    Rows: Rows.of(1),
+    WeakMap: { toJSON: () => new WeakMap() },
+    "a function": { total: () => 5 },
+    "an array with named properties": Object.assign([1], { count: 1 }),
+    "a property whose key is a symbol": { [Symbol("id")]: 1 },
   };
   for (const [kind, value] of Object.entries(values)) {
     const call = clientOf(t).idempotent("receipt");
     const work = () => value;
     const warnings = await warningsOf(async () => assert.equal(await call.run(work), value));
-    assert.match(warnings.join(), new RegExp(`the result of receipt has (an instance of )?${kind},`));
-    assert.deepEqual(await call.run(work), JSON.parse(JSON.stringify(value)));
+    assert.match(warnings.join(), new RegExp(`receipt cannot be stored, because it has (an instance of )?${kind};`));
+    await assert.rejects(call.run(assert.fail), ResultUnavailableError);
   }
 });
 
@@ -100,55 +113,52 @@ test("documented conversions apply to the first caller too, and floats survive",
   assert.deepEqual(warnings, []);
 });
 
-test("an instance of a class becomes plain data for every caller, with a warning", async (t) => {
-  class User {
-    id = 1;
-  }
-  const call = clientOf(t).idempotent("user");
-  const warnings = await warningsOf(async () => {
-    assert.deepEqual(await call.run(() => ({ users: [new User()] })), { users: [{ id: 1 }] });
-  });
-  assert.match(warnings.join(), /User.*LH0525/);
+test("plain data of another realm, or without a prototype, is stored", async (t) => {
+  const call = clientOf(t).idempotent("k");
+  await call.run(() => [runInNewContext("({ ids: [1], none: [] })"), Object.assign(Object.create(null), { id: 2 })]);
+  assert.deepEqual(await call.run(assert.fail), [{ ids: [1], none: [] }, { id: 2 }]);
 });
 
-test("two functions with one key are named, once", async (t) => {
+test("a key with an absent value or an object in it is refused every time, before the work", async (t) => {
   const client = clientOf(t);
-  const charge = () => "charged";
-  const refund = () => "refunded";
-  const warnings = await warningsOf(async () => {
-    for (const key of ["17", "18"]) {
-      await client.idempotent(key).run(charge);
-      assert.equal(await client.idempotent(key).run(refund), "charged");
-    }
-  });
-  assert.equal(warnings.length, 1);
-  assert.match(warnings[0], /refund at .*idempotent\.test\.mjs.* has the same key as charge/);
+  const refusal = { ...mistake("LH0501"), message: /the key of buy at .*idempotent\.test\.mjs.*verbatim/ };
+  const buy = named("buy", () => assert.fail("the work has run"));
+  for (const part of [undefined, undefined, null, NaN, {}, Promise.resolve(), ""]) {
+    await assert.rejects(client.idempotent(`charge:7:${part}`).run(buy), refusal);
+    await assert.rejects(client.job("import", { key: `file:${part}` }).run(buy), refusal);
+  }
+  await assert.rejects(client.idempotent("outer").run(() => client.idempotent("pay:null").run(buy)), refusal);
+  assert.equal(await client.idempotent("annulled:nullable").run(() => 1), 1);
 });
 
-test("a key with an absent value or an object in it is kept, with one warning", async (t) => {
+test("verbatim keeps a key that would be refused", async (t) => {
   const client = clientOf(t);
-  for (const [index, part] of [undefined, null, NaN, {}, Promise.resolve(), ""].entries()) {
-    const key = `charge:7:${part}`;
-    const work = named(`buy${index}`);
-    const warnings = await warningsOf(async () => {
-      await client.idempotent(key).run(work);
-      await client.idempotent(key).run(work);
-    });
-    assert.equal(warnings.length, 1, key);
-    assert.match(warnings[0], new RegExp(`the key of buy${index} at .*different requests may share it`));
-  }
-  const [warning] = await warningsOf(() => client.job("import", { key: `file:${undefined}` }).run(named("load")));
-  assert.match(warning, /the key of load .* contains "undefined"/);
-  assert.deepEqual(await warningsOf(() => client.idempotent("annulled:nullable").run(named("annul"))), []);
+  const call = client.idempotent("device:null", { verbatim: true });
+  assert.deepEqual([await call.run(() => 1), await call.run(assert.fail)], [1, 1]);
+  const job = client.job("import", { key: "/dev/null", verbatim: true });
+  assert.deepEqual([(await job.run(() => 1)).ran, (await job.run(assert.fail)).reason], [true, "done"]);
 });
 
-test("a fingerprint that cannot tell requests apart gives a warning", async (t) => {
-  const check = (options, name) => warningsOf(() => clientOf(t).idempotent("k", options).run(named(name)));
-  for (const [index, fingerprint] of [undefined, `${undefined}`, `17:${{}}`, `${new FormData()}`].entries()) {
-    assert.match((await check({ fingerprint }, `pay${index}`)).join(), new RegExp(`the fingerprint of pay${index} `));
+test("a fingerprint with an object is refused, and one with an absent field is not", async (t) => {
+  const call = (fingerprint) => clientOf(t).idempotent("k", { fingerprint });
+  for (const fingerprint of [`17:${{}}`, `${new FormData()}`]) {
+    await assert.rejects(call(fingerprint).run(assert.fail), mistake("LH0505"));
   }
-  assert.deepEqual(await check({ fingerprint: `17:${undefined}` }, "withOptionalField"), []);
-  assert.deepEqual(await check({}, "withoutFingerprint"), []);
+  assert.equal(await call(`17:${undefined}`).run(() => 1), 1);
+});
+
+test("an absent fingerprint is a value of its own, and only a call without the option matches any", async (t) => {
+  const client = clientOf(t);
+  const call = (key, fingerprint) => client.idempotent(key, { fingerprint });
+  await call("absent", undefined).run(() => 1);
+  assert.equal(await call("absent", null).run(assert.fail), 1);
+  await call("text", "10 EUR").run(() => 2);
+  for (const other of [call("absent", "10 EUR"), call("absent", ""), call("text", undefined), call("text", null)]) {
+    await assert.rejects(other.run(assert.fail), FingerprintMismatchError);
+  }
+  assert.equal(await client.idempotent("absent").run(assert.fail), 1);
+  await client.idempotent("any").run(() => 3);
+  assert.equal(await call("any", undefined).run(assert.fail), 3);
 });
 
 test("a key that is no plain name can be forgotten", async (t) => {

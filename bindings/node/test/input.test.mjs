@@ -4,7 +4,7 @@ import { test } from "node:test";
 import Redis from "ioredis";
 import { ConfigError, connect, setLogger } from "leasehold";
 
-import { clientOf } from "./support.mjs";
+import { clientOf, mistake as refusal } from "./support.mjs";
 
 const client = connect("memory:");
 const lock = client.lock("x");
@@ -67,6 +67,20 @@ for (const mistake of CONFIG_ERRORS) {
     );
   });
 }
+
+test("a time that keeps work from being repeated needs a unit", () => {
+  const declarations = [
+    () => client.idempotent("x", { remember: 86_400 }),
+    () => client.job("x", { key: "k", remember: 86_400 }),
+    () => client.job("x", { atLeast: 86_400 }),
+    () => client.lock("x", { atLeast: 86_400 }),
+    () => client.semaphore("x", 2, { atLeast: 86_400 }),
+  ];
+  for (const declare of declarations) {
+    assert.throws(declare, { ...refusal("LH0531"), message: /"86400s" for seconds, or "86400ms"/ });
+  }
+  assert.doesNotThrow(() => client.lock("x", { atLeast: 0 }));
+});
 
 test("durations may be written as people do", async (t) => {
   const memory = clientOf(t);

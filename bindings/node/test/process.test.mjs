@@ -44,6 +44,26 @@ test("a release that has begun reaches the store before process.exit", async (t)
   assert.ok(await isFree(clientOf(t, REDIS), name));
 });
 
+test("a lease is renewed after its client is closed, and after garbage collection", async (t) => {
+  const names = [uniqueName(), uniqueName()];
+  const { nextLine } = startScript(
+    t,
+    `${CLIENT}
+    const { setFlagsFromString } = await import("node:v8");
+    const { runInNewContext } = await import("node:vm");
+    setFlagsFromString("--expose-gc");
+    globalThis.lease = await client.lock("${names[0]}", { ttl: ${SHORT} }).acquire();
+    await client.close();
+    await connect(${JSON.stringify(REDIS)}).lock("${names[1]}", { ttl: ${SHORT} }).acquire();
+    setInterval(runInNewContext("() => gc()"), 500);
+    console.log("held");`,
+  );
+  assert.equal(await nextLine(), "held");
+  const rival = clientOf(t, REDIS);
+  const taken = await Promise.all(names.map((name) => rival.lock(name).tryAcquire({ wait: 1.5 * SHORT })));
+  assert.deepEqual(taken, [undefined, undefined]);
+});
+
 test("a loss is logged, and is no unhandled rejection", async () => {
   const { stdout, stderr } = await runScript(`
     const lease = await connect("memory:").lock("import", { maxHold: ${SHORT} }).acquire();

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { ConfigError, LeaseLostError } from "leasehold";
+import limitTo from "p-limit";
 
 import {
   breakLease,
@@ -50,21 +51,29 @@ test("the last lease releases the lock, in any order, and each counts once", asy
   assert.ok(await isFree(client, "a"));
 });
 
-test("run makes a scope current for its own client and its own work", async (t) => {
+test("a request that a shared limiter starts in another's scope does not share its lock", async (t) => {
   const client = clientOf(t);
-  const other = clientOf(t);
-  const leave = gate();
-  const running = client.scope().run(async (scope) => {
-    await leave.passed;
-    assert.notEqual(other.scope(), scope);
-    await other.scope().run(() => assert.equal(client.scope(), scope));
-    await client.scope().run((inner) => assert.equal(inner, scope));
-    assert.equal(client.scope(), scope);
-    await scope.lock("a").run(async () => assert.equal((await client.lock("a").tryRun(unexpected)).ran, false));
-  });
-  assert.notEqual(client.scope(), client.scope());
-  leave.open();
-  await running;
+  const limit = limitTo(1);
+  const [limited, queued] = [gate(), gate()];
+  let second;
+  const first = client.scope().run((scope) =>
+    scope.lock("a").run(async () => {
+      await limit(() => (limited.open(), queued.passed));
+      return await second;
+    }),
+  );
+  await limited.passed;
+  second = limit(() => client.scope().lock("a").tryRun(unexpected));
+  await new Promise(setImmediate);
+  queued.open();
+  assert.equal((await first).ran, false);
+});
+
+test("a new scope that waits for the scope around it gets an error that names the fix", async (t) => {
+  const client = clientOf(t);
+  const inner = () => client.scope().lock("a", { ttl: "500ms" }).run(unexpected);
+  const nested = client.scope().run((scope) => scope.lock("a").run(inner));
+  await assert.rejects(nested, { name: "BusyError", code: "LH0012", lockName: "a", message: /pass its scope/ });
 });
 
 test("children that race for the first lease share it", async (t) => {
@@ -72,12 +81,12 @@ test("children that race for the first lease share it", async (t) => {
   const name = uniqueName();
   const held = await clientOf(t, REDIS).lock(name).acquire();
   const tokens = [];
-  const child = () =>
-    client.scope().lock(name).run(async (lease) => {
+  const child = (scope) =>
+    scope.lock(name).run(async (lease) => {
       tokens.push(lease.token);
       await until(() => tokens.length === 3);
     });
-  const children = client.scope().run(() => Promise.all([child(), child(), child()]));
+  const children = client.scope().run((scope) => Promise.all([scope, scope, scope].map(child)));
   await untilQueued(client, name);
   await held.release();
   await children;
@@ -85,14 +94,14 @@ test("children that race for the first lease share it", async (t) => {
   await until(() => isFree(client, name));
 });
 
-test("a child that outlives the scope keeps its lease, and is then in another scope", async (t) => {
+test("a child that outlives the scope keeps its lease", async (t) => {
   const client = clientOf(t);
   const entered = gate();
   const leave = gate();
   let child;
   await client.scope().run((scope) =>
     scope.lock("a").run(async () => {
-      child = client.scope().lock("a").run(async (lease) => {
+      child = scope.lock("a").run(async (lease) => {
         entered.open();
         await leave.passed;
         lease.check();
@@ -102,22 +111,9 @@ test("a child that outlives the scope keeps its lease, and is then in another sc
     }),
   );
   assert.ok(!(await isFree(client, "a")));
-  // Another scope keeps the storage enabled.
-  await client.scope().run(async () => {
-    leave.open();
-    assert.equal(await child, false);
-  });
+  leave.open();
+  assert.equal(await child, false);
   assert.ok(await isFree(client, "a"));
-});
-
-test("the runs of a schedule are not in the scope that has started it", async (t) => {
-  const client = clientOf(t);
-  await client.scope().run(async (scope) => {
-    const seen = gate();
-    const schedule = await client.job("tick", { period: "* * * * * *" }).schedule(() => seen.open(client.scope()));
-    assert.notEqual(await seen.passed, scope);
-    await schedule.stop();
-  });
 });
 
 test("the leases are lost together, and the next call gets a new token", async (t) => {

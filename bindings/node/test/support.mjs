@@ -50,7 +50,7 @@ export function clientOf(t, url = "memory:", options = {}) {
 }
 
 export const strictClientOf = (t, url, options) => clientOf(t, url, { ...options, strict: true });
-/** Matches the error with which `strict` refuses a mistake. */
+/** Matches the error for a mistake. */
 export const mistake = (code) => ({ name: "ConfigError", code });
 /** Names work, so that it is new to the warnings, which come once for each function. */
 export const named = (name, work = () => 1) => Object.defineProperty(work, "name", { value: name });

@@ -18,6 +18,10 @@ function number(option) {
   return option in OPTIONS ? Number(OPTIONS[option]) : undefined;
 }
 
+function withUnit(option) {
+  return option in OPTIONS ? `${OPTIONS[option]}ms` : undefined;
+}
+
 /** Prints an event, and returns the reply. */
 async function ask(event) {
   console.log(event);
@@ -49,7 +53,7 @@ function makeJob(client) {
     period: OPTIONS.period,
     key: OPTIONS.key,
     ttl: number("ttl"),
-    atLeast: number("at_least"),
+    atLeast: withUnit("at_least"),
     atMost: number("at_most"),
     overdue: number("overdue"),
     standby: number("standby"),
@@ -76,7 +80,7 @@ async function runJob(client) {
 
 /** `locks` is a client or a scope. */
 function makeLock(locks) {
-  const options = { ttl: number("ttl"), atLeast: number("at_least"), note: OPTIONS.note };
+  const options = { ttl: number("ttl"), atLeast: withUnit("at_least"), note: OPTIONS.note };
   if ("slots" in OPTIONS) {
     return locks.semaphore(NAME, number("slots"), options);
   }

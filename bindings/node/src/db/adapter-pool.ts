@@ -10,7 +10,7 @@ import { type AnyAdapter, coreOf, hasCustomTransaction, OrmTransaction } from ".
 import type { Borrowed, Pool, Result, WaitLimit } from "./pool";
 import type { Scope } from "./scope";
 import { serverCode } from "./server-error";
-import { controlOf } from "./statement";
+import { effectsOf } from "./statement";
 
 const NO_RESULT: Result = { rows: [], changed: 0 };
 
@@ -94,7 +94,7 @@ export class AdapterConnection implements Borrowed {
   }
 
   async execute(sql: string, params: string[], returnsRows: boolean): Promise<Result> {
-    const control = params.length === 0 ? controlOf(sql, this.#adapter.dialect) : undefined;
+    const control = params.length === 0 ? effectsOf(sql, this.#adapter.dialect).control : undefined;
     if (control === "begin") {
       await this.#begin();
     } else if (control === "commit") {
@@ -198,12 +198,12 @@ export class AdapterConnection implements Borrowed {
 
 /** @internal */
 export function adapterPool(adapter: AnyAdapter): Pool {
-  const { dialect, orm, [HOOKS]: hooks } = adapter;
+  const { dialect, [HOOKS]: hooks } = adapter;
   return {
     dialect,
     placeholders: dialect === "postgres" ? "$" : "?",
     core: coreOf(adapter),
-    orm,
+    schema: hooks?.schema,
     async borrow(limit): Promise<Borrowed> {
       const connection = new AdapterConnection(adapter, limit);
       await connection.connect();

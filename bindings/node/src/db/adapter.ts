@@ -25,7 +25,7 @@ export type AdapterResult = readonly object[] | number;
  */
 export interface Adapter<Tx> {
   readonly dialect: Dialect;
-  /** The ORM's object. A lock joins the work around it if both of their adapters have the same one. */
+  /** The ORM's object. Adapters that have the same one use the same connections. */
   readonly orm: object;
   /**
    * Calls `work` once, in a new transaction. Commits if that resolves, and otherwise rolls back and rejects with its error.
@@ -50,6 +50,8 @@ export interface Gate {
   readonly statementCount: number;
   /** `isLast` is whether no statement has been admitted since the one that has failed. */
   noticeFailure(error: unknown, isLast: boolean): void;
+  /** Makes the work fail with this error, even if it catches that. */
+  spoil(error: unknown): void;
 }
 
 /**
@@ -71,6 +73,8 @@ export interface Hooks<Tx> {
   /** What all objects of the ORM that use the same connections have in common. */
   readonly core: object;
   readonly patches?: Patches;
+  /** The schema that the ORM adds to the names of tables. */
+  readonly schema?: string | undefined;
   /** Passes the statements of a new transaction through `gate`. */
   attach(tx: Tx, gate: Gate): Attachment | Promise<Attachment>;
   hasQueue?(): boolean;

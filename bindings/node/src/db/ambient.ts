@@ -4,7 +4,6 @@
 import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { types } from "node:util";
 
-import { captureLockScopes } from "../identity";
 import { isPlainObject } from "../input";
 import { currentStores, type Stores, withStores } from "./stores";
 
@@ -113,18 +112,17 @@ export class Ambient {
     await callInContext.run(token, start).finally(stopWaiting);
   }
 
-  /** Runs code as the adapter's callback would, so that it finds the transaction. Its lock scopes stay the caller's. */
+  /** Runs code as the adapter's callback would, so that it finds the transaction. */
   run<T>(callback: () => T): T {
     if (this.#inside === undefined) {
       return callback();
     }
-    const inLockScopes = captureLockScopes();
     return this.#inside.runInAsyncScope(() => {
       if (this.#undos.size === 0) {
-        return inLockScopes(callback);
+        return callback();
       }
       const around = [...(changesAround.getStore() ?? []), { core: this.#core, undos: this.#undos }];
-      return changesAround.run(around, () => inLockScopes(callback));
+      return changesAround.run(around, callback);
     });
   }
 

@@ -65,6 +65,14 @@ export interface JoinOptions<Tx extends object = object> {
   db: Tx;
 }
 
+export interface WithoutDb {
+  /**
+   * `false` says that the work is unrelated to any transaction around it, as a request to a payment gateway is. Inside
+   * work with `db`, such a call or job is allowed, and stays done after a rollback. Such a lock ends with its own work.
+   */
+  db?: false | undefined;
+}
+
 /** Work in a transaction, which commits if the work returns, and rolls back if it throws. */
 export type DatabaseWork<L, Tx, T> = (lease: L, tx: Tx) => T | PromiseLike<T>;
 
@@ -91,7 +99,10 @@ export interface Use extends Target {
 
 type Source = Omit<Target, "maxIdle">;
 
-function source(value: unknown, label: string): Source {
+function source(value: unknown, label: string): Source | false {
+  if (value === false) {
+    return false;
+  }
   const owner = scopeOf(value);
   return { pool: owner?.outer.pool ?? recognize(value, label), owner };
 }
@@ -100,21 +111,30 @@ function source(value: unknown, label: string): Source {
 export const DATABASE_OPTIONS = { db: source, maxIdle: input.duration };
 
 /** @internal */
-export function targetOf(db: Source | undefined, maxIdle: number | undefined): Target | undefined {
-  if (db === undefined && maxIdle !== undefined) {
-    throw databaseError("maxIdle limits the transaction of db, which is not set", "add db: pool, or remove maxIdle");
+export function targetOf(db: Source | false | undefined, maxIdle: number | undefined): Target | undefined {
+  if (!db) {
+    if (maxIdle !== undefined) {
+      throw databaseError("maxIdle limits the transaction of db, which is not set", "add db: pool, or remove maxIdle");
+    }
+    return undefined;
   }
-  if (db?.owner && maxIdle !== undefined) {
+  if (db.owner && maxIdle !== undefined) {
     throw databaseError("maxIdle cannot change the open transaction of tx", "set it on the outermost work");
   }
-  return db && { ...db, maxIdle };
+  return { ...db, maxIdle };
 }
 
-/** @internal */
-export function refuseDatabase(options: unknown, method: string): void {
-  if (input.isPlainObject(options) && options.db !== undefined) {
-    throw databaseError(`db needs an exclusive lock, and ${method}() is shared`, "use lock(), or remove db");
-  }
+/**
+ * Returns the parser of `db` for a method whose lock is shared.
+ * @internal
+ */
+export function onlyWithoutDb(method: string): input.Parser<false> {
+  return (value) => {
+    if (value !== false) {
+      throw databaseError(`db needs an exclusive lock, and ${method}() is shared`, "use lock(), or remove db");
+    }
+    return value;
+  };
 }
 
 function tableSql(dialect: unknown, table: string): string {

@@ -4,8 +4,8 @@
 import type { EventEmitter } from "node:events";
 
 import { reportDuring } from "../mistakes";
-import { isDrainingOn, openScopes } from "./scope";
-import { showStatement, sqlOf } from "./statement";
+import { isDrainingOn, scopeOn } from "./scope";
+import { effectsOf, sqlOf } from "./statement";
 import { bindCallbacks } from "./work-context";
 import { wrapIfPresent } from "./wrap";
 
@@ -25,32 +25,17 @@ export function startWatching(target: object): boolean {
 }
 
 /**
- * Reports a statement with which work on the pool `core` writes outside its transaction, or writes a table that it has read
- * outside. Under `strict`, it throws. `cause` says why a statement that was given to `tx` has another sender.
+ * Reports a statement with which work on the pool `core` writes outside its transaction. Under `strict`, it throws.
  * @internal
  */
-export function noticeStatement(core: object, sender: unknown, sql: string, cause?: string): void {
-  const scopes = openScopes().filter(({ outer }) => outer.pool.core === core);
-  const effects = scopes.map(({ outer, transaction }) =>
-    showStatement(transaction.handle, sql, outer.pool.dialect, outer.session.sender === sender),
-  );
+export function noticeStatement(core: object, sender: unknown, sql: string): void {
   // Only the innermost work answers for a statement, so that it gets one warning.
-  const [scope] = scopes;
-  if (scope === undefined) {
+  const scope = scopeOn({ core });
+  if (scope === undefined || scope.outer.session.sender === sender || isDrainingOn(sender)) {
     return;
   }
-  const table = effects.find(({ tableReadElsewhere }) => tableReadElsewhere !== undefined)?.tableReadElsewhere;
-  if (table !== undefined) {
-    const advice = "read it on tx, the work's second argument";
-    reportDuring(scope.site.finding("read-on-other-connection", { table, advice }));
-  }
-  if (scope.outer.session.sender === sender || !effects[0]?.writes || isDrainingOn(sender)) {
-    return;
-  }
-  if (cause === undefined) {
+  if (effectsOf(sql, scope.outer.pool.dialect).writes) {
     reportDuring(scope.site.finding("other-connection", { advice: "send it on tx, the work's second argument" }));
-  } else {
-    reportDuring(scope.site.finding("escaped-statement", { cause, advice: "send and await each query on tx itself" }));
   }
 }
 

@@ -5,10 +5,12 @@ import { follow, MAX_TIMER_MILLIS, unlessAborted } from "../abort";
 import { acquire, describeLock, type Waiting, type WantedLock } from "../acquire";
 import type { Connection } from "../connection";
 import { LeaseLostError } from "../errors";
-import { Grant, type GrantOptions, type Held } from "../grant";
+import { Grant, type Held } from "../grant";
+import type { Identity } from "../identity";
 import { log } from "../log";
 import { type Reply, Request } from "../message";
-import { invoke, NO_HANDLE, type Operation } from "../native";
+import { refuse } from "../mistakes";
+import { invoke, type Operation } from "../native";
 import { Block } from "./block";
 
 /**
@@ -20,10 +22,12 @@ const NONE = 0;
 const OWN_CONNECTION = 1;
 const OTHER_CONNECTION = 2;
 
-/** Ends a wait in the store, because it now has a limit. */
-const LIMITED = Symbol("limited");
 /** Ends a wait in the store, because another block has got one of its names, which the transaction now keeps. */
 const OVERTAKEN = Symbol("overtaken");
+
+const UNCOMMITTED =
+  "that transaction has used the lock, and has yet to commit; write db: false on each use if the lock guards nothing in " +
+  "the database, or else give it the work's tx as db";
 
 let lastBlock = 0;
 
@@ -34,14 +38,14 @@ let lastBlock = 0;
 export interface Claim extends Waiting {
   readonly client: Connection;
   readonly lock: WantedLock;
-  /** The locks of each transaction that the caller is in. */
-  readonly around: readonly KeptLocks[];
+  /** Whether a wait for the signal of its lease keeps the event loop alive. */
+  readonly keepsAlive: boolean;
 }
 
 /** What the machine is told of a block. */
 interface BlockRequest {
   readonly block: number;
-  readonly client?: Connection;
+  readonly client: Connection;
   readonly lock: WantedLock;
   readonly wait?: number | undefined;
   /** Set for a lock with `db`. */
@@ -71,7 +75,7 @@ function describe({ block, client, lock, wait, connection = NONE, isOutermost = 
   const scope = lock.identity?.id ?? NONE;
   // Nothing tells the tasks of Node.js apart, but a scope counts as one holder.
   const caller = scope;
-  const request = describeLock(new Request().number(client?.currentHandle ?? NO_HANDLE), lock);
+  const request = describeLock(new Request().number(client.currentHandle), lock);
   request.duration(wait).flag(isJoined).number(around.length);
   around.forEach((transaction) => request.number(transaction));
   return request.number(block).number(caller).number(scope).number(connection);
@@ -96,16 +100,18 @@ async function release(grant: Grant): Promise<void> {
 }
 
 /**
- * Returns the program's wait, or else the limit that one of the caller's transactions sets. The client must be open,
- * because its configuration may set the TTL.
+ * Returns how long a lock without a `wait` waits if its caller may be the one who holds it.
  * @internal
  */
-export function waitLimit({ client, lock, wait, around }: Claim): number | undefined {
-  let limit = wait;
-  for (const kept of around) {
-    limit ??= kept.waitLimit(client, lock);
+export async function defaultLimit(client: Connection, lock: WantedLock): Promise<number | undefined> {
+  // The client's configuration may set the TTL.
+  await client.handle();
+  const machine = invoke("newKeptLocks").number();
+  try {
+    return invoke("waitLimit", machine, describe({ block: NONE, client, lock })).duration();
+  } finally {
+    invoke("freeKeptLocks", machine);
   }
-  return limit;
 }
 
 /** @internal */
@@ -122,25 +128,20 @@ export class KeptLocks {
   #openBlocks = 0;
   /** What the waiting blocks do after a change, in their order of arrival. */
   readonly #waiters = new Set<(stillWaiting: StillWaiting) => void>();
+  /** The leases under which the transaction has sent statements, each with the scope of the last block that did. */
+  readonly #usedBy = new Map<Grant, Identity | undefined>();
+  readonly #watchStatements: () => () => boolean;
   #hasEnded = false;
+
+  /** `watchStatements` returns a function that tells whether the transaction may have had a statement since. */
+  constructor(watchStatements: () => () => boolean) {
+    this.#watchStatements = watchStatements;
+  }
 
   addOutermost(client: Connection, lock: WantedLock, grant: Grant): void {
     const block = (this.#outermost = ++lastBlock);
     this.#grants.set(block, grant);
     this.#unannounced.push({ block, client, lock, connection: OWN_CONNECTION, isOutermost: true });
-  }
-
-  /** Adds a block without names for the lease of a joined call or job, which lends nothing, but limits later waits. */
-  addJoinedLease(): void {
-    this.#unannounced.push({ block: ++lastBlock, lock: { kind: "all", names: [], options: {} } });
-  }
-
-  /** Returns the limit that this transaction sets for a wait without one. */
-  waitLimit(client: Connection, lock: WantedLock): number | undefined {
-    if (this.#hasEnded) {
-      return undefined;
-    }
-    return this.#ask("waitLimit", describe({ block: NONE, client, lock })).duration();
   }
 
   /** Returns whether a lock with `db` on another connection would find that its own scope has passed the fence here. */
@@ -164,15 +165,21 @@ export class KeptLocks {
   }
 
   /** Waits for the locks of a block without `db`. If they are neither kept nor borrowed, it gets a grant of its own. */
-  async enter(claim: Claim, options: GrantOptions): Promise<Block | Grant> {
+  async enter(claim: Claim): Promise<Block | Grant> {
+    const { lock, signal, keepsAlive } = claim;
     const entry = { ...claim, block: ++lastBlock };
     const reply = await this.#obtain(entry);
     const isKept = this.#keep(entry.block, reply);
-    if (isKept || !reply || this.#leasesOf(entry.block).length > 1) {
-      return this.#admit(entry, reply, claim.signal);
+    if (reply && !isKept && this.#leasesOf(entry.block).length <= 1) {
+      await this.#leave(entry.block);
+      return Grant.read(reply, { signal, keepsAlive, isReentrant: lock.identity !== undefined });
     }
-    await this.#leave(entry.block);
-    return Grant.read(reply, options);
+    const block = this.#admit(entry, reply, signal);
+    if (block.grants.some((grant) => this.#guardsUncommittedWork(grant, lock))) {
+      await this.#leave(entry.block);
+      refuse({ mistake: "inferred-join", details: { name: lock.names.join(", "), advice: UNCOMMITTED } });
+    }
+    return block;
   }
 
   /** Releases the locks, now that the transaction has ended. A block that has outlived it releases its own. */
@@ -186,6 +193,12 @@ export class KeptLocks {
       this.#ask("leaveBlock", new Request().number(this.#outermost));
     }
     await this.#releaseDue(this.#ask("endKeeping", new Request().number(TRANSACTION)));
+  }
+
+  /** A block without `db` may be another request's, which would not see that work. A scope proves that it is not. */
+  #guardsUncommittedWork(grant: Grant, { identity }: WantedLock): boolean {
+    const isOwn = identity !== undefined && this.#usedBy.get(grant) === identity;
+    return !this.#hasEnded && this.#usedBy.has(grant) && !isOwn;
   }
 
   /** Calls the machine, once that exists and knows all the leases. */
@@ -226,7 +239,6 @@ export class KeptLocks {
   async #awaitTurn(entry: Entry, started: number): Promise<Missing | undefined> {
     const { client, lock, connection } = entry;
     const sameRequests = JSON.stringify([client.id, lock.kind, lock.names, lock.identity?.id, connection]);
-    let wait = entry.wait;
     let timer: NodeJS.Timeout | undefined;
     let onTurn: (missing: Missing | undefined) => void;
     const turn = new Promise<Missing | undefined>((resolve) => (onTurn = resolve));
@@ -238,8 +250,7 @@ export class KeptLocks {
       if (timer !== undefined && stillWaiting?.has(sameRequests)) {
         return;
       }
-      wait ??= waitLimit(entry);
-      const reply = this.#ask("enterBlock", describe({ ...entry, wait }).duration(performance.now() - started));
+      const reply = this.#ask("enterBlock", describe(entry).duration(performance.now() - started));
       const answer = reply.text();
       if (answer !== "take_turns") {
         stopWaiting();
@@ -262,20 +273,15 @@ export class KeptLocks {
     }
   }
 
-  /** Waits in the store. After each change, the machine decides whether that wait goes on, gets a limit, or is needless. */
+  /** Waits in the store. After each change, the machine decides whether that wait is still needed. */
   async #acquire(entry: Entry, { lock, wait }: Missing, started: number): Promise<Reply> {
     const waiting = new AbortController();
     const stopFollowing = follow(waiting, [entry.signal]);
-    const others = entry.around.filter((kept) => kept !== this);
-    let newLimit: number | undefined;
     const noticeChange = (): void => {
-      const reply = this.#ask("waitLimit", describe({ ...entry, wait: waitLimit({ ...entry, around: others }) }));
-      const limit = reply.duration();
-      const answer = reply.text();
-      if (answer === "limit") {
-        newLimit = limit;
-        waiting.abort(LIMITED);
-      } else if (answer === "enter_again") {
+      const reply = this.#ask("waitLimit", describe(entry));
+      // The limit comes first.
+      reply.duration();
+      if (reply.text() === "enter_again") {
         waiting.abort(OVERTAKEN);
       }
     };
@@ -285,15 +291,10 @@ export class KeptLocks {
       const waited = performance.now() - started;
       const isDefaultLimit = wait !== undefined && entry.wait === undefined;
       return await acquire(entry.client, lock, { wait, signal: waiting.signal, waited, isDefaultLimit });
-    } catch (error) {
-      if (error !== LIMITED) {
-        throw error;
-      }
     } finally {
       stopFollowing();
       this.#waiters.delete(noticeChange);
     }
-    return await this.#acquire(entry, { lock, wait: newLimit }, started);
   }
 
   /** Reports the lease that a block has acquired, if any. Returns whether the transaction keeps the block's leases. */
@@ -308,16 +309,22 @@ export class KeptLocks {
     return this.#ask("leasesOfBlock", new Request().number(block)).list((reply) => reply.number());
   }
 
-  #admit({ block, lock }: Entry, acquired: Reply | undefined, signal: AbortSignal | undefined): Block {
+  #admit({ block, lock, keepsAlive }: Entry, acquired: Reply | undefined, signal: AbortSignal | undefined): Block {
     if (acquired) {
-      this.#grants.set(block, Grant.read(acquired, { signal: undefined, keepsAlive: true }));
+      this.#grants.set(block, Grant.read(acquired, { signal: undefined, keepsAlive }));
     }
     const grants = this.#leasesOf(block).flatMap((lease) => this.#grants.get(lease) ?? []);
     // A borrowed grant may have further locks.
     const granted = grants.flatMap((grant) => grant.locks);
     const locks = [...new Set(lock.names)].sort().flatMap((name) => granted.find((it) => it.name === name) ?? []);
     this.#wakeWaiters();
-    return new Block(locks as unknown as Held["locks"], grants, signal, () => this.#leave(block));
+    const hasSentStatements = this.#watchStatements();
+    return new Block(locks as unknown as Held["locks"], grants, signal, async () => {
+      if (hasSentStatements()) {
+        grants.forEach((grant) => this.#usedBy.set(grant, lock.identity));
+      }
+      await this.#leave(block);
+    });
   }
 
   async #leave(block: number): Promise<void> {

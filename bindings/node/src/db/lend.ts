@@ -3,7 +3,7 @@
 import { databaseError } from "../errors";
 import type { Outer } from "./outer";
 import type { Scope } from "./scope";
-import { type Control, controlOf, sqlOf } from "./statement";
+import { checkStatement, type Control, sqlOf } from "./statement";
 import { bindCallbacks } from "./work-context";
 
 type Callback = (error: unknown, ...results: unknown[]) => unknown;
@@ -81,7 +81,7 @@ function sendToMysql(outer: Outer, args: readonly unknown[], send: (args: unknow
 function send(scope: Scope, method: unknown, args: unknown[], original: (args: unknown[]) => unknown): unknown {
   const sender = scope.sender();
   const { dialect } = scope.outer.pool;
-  const control = controlOf(sqlOf(args[0]), dialect);
+  const control = checkStatement(sqlOf(args[0]), dialect);
   if (control !== undefined) {
     return runControl(sender, method === "prepare" ? "other" : control, args);
   }

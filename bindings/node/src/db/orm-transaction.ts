@@ -7,7 +7,7 @@ import { Ambient, withoutAmbient } from "./ambient";
 import { registerTx } from "./lend";
 import type { Result } from "./pool";
 import { isCalledFrom, type Scope } from "./scope";
-import { controlOf } from "./statement";
+import { checkStatement } from "./statement";
 import { trackWork } from "./work-context";
 
 /** @internal */
@@ -98,7 +98,7 @@ export class OrmTransaction implements Gate {
       this.#scope = scope;
       this.#stopTracking = trackWork();
       registerTx(tx, scope);
-      this.#adapter[HOOKS]?.patches?.reportMissing();
+      this.#adapter[HOOKS]?.patches?.refuseMissing();
     }
     return tx;
   }
@@ -152,7 +152,7 @@ export class OrmTransaction implements Gate {
     }
     const sender = scope.sender();
     scope.outer.session.lost.throwIfAborted();
-    if (controlOf(sql, this.#adapter.dialect) !== undefined) {
+    if (checkStatement(sql, this.#adapter.dialect) !== undefined) {
       const hint = "remove that: the transaction commits if the work returns, and rolls back if it throws";
       const error = databaseError("the work has tried to begin or end the transaction of db", hint);
       scope.outer.spoil(error);
@@ -177,6 +177,10 @@ export class OrmTransaction implements Gate {
 
   noticeFailure(error: unknown, isLast: boolean): void {
     this.#scope?.outer.noticeFailure(error, isLast);
+  }
+
+  spoil(error: unknown): void {
+    this.#scope?.outer.spoil(error);
   }
 
   /** Returns whether the caller is the engine, or the ORM as it commits or rolls back. */

@@ -15,8 +15,6 @@ interface Joined {
   readonly transaction: Transaction;
   /** Whether a savepoint around it has been rolled back. */
   isUndone: boolean;
-  /** Is called if the work does not commit. */
-  readonly onUndone: (() => void) | undefined;
 }
 
 /** After the transaction, the caller would take an error for a rollback. */
@@ -32,7 +30,7 @@ async function onlyLogged(step: () => Promise<unknown>): Promise<void> {
 export class Outer {
   readonly session: Session;
   readonly pool: Pool;
-  readonly locks = new KeptLocks();
+  readonly locks = new KeptLocks(() => this.#watchStatements());
   readonly maxIdle: number;
   /** Whether it is certain that nothing has been read, so that MySQL has not begun its snapshot. */
   isFresh: boolean;
@@ -56,6 +54,11 @@ export class Outer {
     this.pool = transaction.session.pool;
   }
 
+  /** Whether the transaction reads from a snapshot that a lock without `db` cannot check, as on MySQL by default. */
+  get hasSnapshot(): boolean {
+    return !this.#hasEnded && this.#transaction.hasSnapshot;
+  }
+
   /** Returns the leases of the idempotent calls that have joined, by key. */
   callsOf(client: Connection): Map<string, Grant> {
     const calls = this.#calls.get(client) ?? new Map<string, Grant>();
@@ -74,21 +77,12 @@ export class Outer {
     }
   }
 
-  /** Makes the commit depend on leases that have no fence. */
-  keep(grants: readonly Grant[]): void {
-    if (!this.#hasEnded) {
-      for (const grant of grants) {
-        this.#transaction.keep(grant.handle);
-      }
-    }
-  }
-
   /** Adds joined work that has succeeded. */
-  add(transaction: Transaction, onUndone: (() => void) | undefined): void {
+  add(transaction: Transaction): void {
     if (this.#hasEnded) {
       transaction.free();
     } else {
-      this.#joined.push({ transaction, isUndone: false, onUndone });
+      this.#joined.push({ transaction, isUndone: false });
     }
   }
 
@@ -108,7 +102,6 @@ export class Outer {
       await onlyLogged(endLease);
     } else {
       this.#leaseEnds.push(endLease);
-      this.locks.addJoinedLease();
     }
   }
 
@@ -153,15 +146,18 @@ export class Outer {
   async end(isCommitted: boolean): Promise<void> {
     this.#hasEnded = true;
     let isClean = this.#transaction.free();
-    for (const { transaction, isUndone, onUndone } of this.#joined.splice(0)) {
+    for (const { transaction, isUndone } of this.#joined.splice(0)) {
       const phase = isCommitted && !isUndone ? "committed" : "rolled_back";
-      if (phase === "rolled_back") {
-        onUndone?.();
-      }
       await onlyLogged(() => transaction.run(new Request().text(phase)));
       isClean = transaction.free() && isClean;
     }
     await this.session.end(isClean);
     await Promise.all([this.locks.end(), ...this.#leaseEnds.splice(0).map(onlyLogged)]);
+  }
+
+  #watchStatements(): () => boolean {
+    const before = this.statementCount;
+    // An adapter of the application's own has no sender, and shows no statements.
+    return () => this.session.sender === undefined || this.statementCount > before;
   }
 }

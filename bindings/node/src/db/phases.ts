@@ -29,6 +29,17 @@ export function describeDriver({ dialect, placeholders }: Pool, request = new Re
   return request.text(dialect.toUpperCase()).text(placeholders);
 }
 
+/**
+ * Tells a new transaction of the engine which tenant the ORM has selected, so that it replays no other tenant's result.
+ * @internal
+ */
+export function noteSchema(transaction: number, { schema }: Pool): void {
+  // A connection has that schema by default, so naming it selects no other tenant.
+  if (schema !== undefined && schema !== "public") {
+    invoke("setSchema", transaction, new Request().text(schema));
+  }
+}
+
 function describeFailure(request: Request, error: unknown, { dialect }: Pool): Request {
   const { message } = Object(error) as Record<string, unknown>;
   const code = serverCode(error, dialect);
@@ -87,9 +98,8 @@ export class Transaction {
     return step;
   }
 
-  /** Makes the commit depend on this lease too. */
-  keep(lease: number): void {
-    invoke("keepLease", this.handle, new Request().number(lease));
+  get hasSnapshot(): boolean {
+    return invoke("hasSnapshot", this.handle).flag();
   }
 
   /** Tells the engine that the transaction has been idle for `maxIdle`. Returns the error that the work gets. */

@@ -54,8 +54,8 @@ export interface Pool {
   readonly placeholders: "$" | "?";
   /** The driver's own pool, which all of mysql2's wrappers for promises share. */
   readonly core: object;
-  /** The ORM's object whose transactions the work gets, if `db` is an adapter. */
-  readonly orm?: object;
+  /** The schema that the ORM adds to the names of the application's tables, but not to those of Leasehold's. */
+  readonly schema?: string | undefined;
   borrow(limit: WaitLimit): Promise<Borrowed>;
   /** Returns whether callers are waiting for a connection to be given back. */
   hasQueue(): boolean;

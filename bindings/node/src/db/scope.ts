@@ -3,7 +3,7 @@
 import { follow, unlessAborted } from "../abort";
 import { databaseError } from "../errors";
 import { workFailed } from "../grant";
-import type { CallSite } from "../mistakes";
+import { type CallSite, refuse } from "../mistakes";
 import { Pending } from "./activity";
 import type { Outer } from "./outer";
 import type { Transaction } from "./phases";
@@ -80,6 +80,17 @@ export function isDrainingOn(sender: unknown): boolean {
   return false;
 }
 
+/**
+ * Refuses a call or job without `db` inside work, because a rollback would leave it done.
+ * @internal
+ */
+export function refuseMarkerInWork(name: string): void {
+  if (openScopes().length > 0) {
+    const advice = "write db: false for an effect outside the database, or else give it the work's tx as db";
+    refuse({ mistake: "done-before-commit", details: { name, advice } });
+  }
+}
+
 function ended(): Error {
   const hint = "await every query and nested call before the work returns or throws";
   return databaseError("the transaction has ended", hint);
@@ -116,8 +127,7 @@ export class Scope implements WorkInContext {
   readonly #pending = new Pending();
   /** While it is `draining`, the work has returned, and what it has started on `tx` goes on. */
   #state: "open" | "draining" | "returned" | "failed" = "open";
-  /** These end the waits of work that is about to join: the first when this work returns, the second once it has drained. */
-  #returned: AbortController | undefined;
+  /** Ends the waits of work that is about to join, once this work has drained or failed. */
   #settled: AbortController | undefined;
   #lastTurn: Promise<unknown> | undefined;
 
@@ -149,14 +159,9 @@ export class Scope implements WorkInContext {
     return this.#state === "failed";
   }
 
-  /** Returns whether `error` has ended a wait only because the work has returned without awaiting it. */
-  hasLeftBehind(error: unknown): boolean {
-    return !this.isOpen && !this.hasFailed && error === this.#returned?.signal.reason;
-  }
-
   openTransactions(): number[] {
-    const around = this.enclosing?.openTransactions() ?? [];
-    return this.#isRunning ? [this.transaction.handle, ...around] : around;
+    const around = this.parent?.openTransactions() ?? [];
+    return this.#isRunning ? [...around, this.transaction.handle] : around;
   }
 
   /** Runs the work, and waits for what it has left running on `tx`. Throws if the result must not commit. */
@@ -175,7 +180,6 @@ export class Scope implements WorkInContext {
       }
       throw error;
     } finally {
-      this.#returned?.abort(ended());
       this.#settled?.abort(ended());
       if (this.#lastTurn) {
         // Without a connection, the joined work can do no harm, and the rollback reports the cause.
@@ -222,19 +226,24 @@ export class Scope implements WorkInContext {
    */
   async inTurn<T>(signal: AbortSignal | undefined, join: Join<T>): Promise<T> {
     this.#settled ??= new AbortController();
-    return await this.#takeTurn([signal, this.#settled.signal], join).finally(this.addPending());
-  }
-
-  /** Like `inTurn`, for a caller that was not given `tx`. It may be independent, so its wait ends when this work returns. */
-  async inTurnUnlessReturned<T>(signal: AbortSignal | undefined, join: Join<T>): Promise<T> {
-    this.#returned ??= new AbortController();
-    return await this.#takeTurn([signal, this.#returned.signal], join);
+    const waiting = new AbortController();
+    const stopFollowing = follow(waiting, [signal, this.#settled.signal, this.outer.session.lost]);
+    const previous = this.#lastTurn ?? Promise.resolve();
+    const turn = unlessAborted(previous, waiting.signal).then(() => join(waiting.signal));
+    this.#lastTurn = Promise.allSettled([previous, turn]).then(() => undefined);
+    const settle = this.addPending();
+    try {
+      return await turn;
+    } finally {
+      stopFollowing();
+      settle();
+    }
   }
 
   /** Throws unless work may still join this one. */
   checkOpen(): void {
     if (!this.#isRunning) {
-      throw (this.#returned?.signal.reason as Error | undefined) ?? ended();
+      throw ended();
     }
     this.#checkUsable();
   }
@@ -260,26 +269,12 @@ export class Scope implements WorkInContext {
   /** A plain transaction commits the queries of `items.forEach(async ...)`, so this one must not commit without them. */
   async #drain(): Promise<void> {
     this.#state = "draining";
-    this.#returned?.abort(ended());
     const { lost } = this.outer.session;
     // Without a connection, the commit fails and reports the cause.
     const isDrained = await unlessAborted(this.#pending.drain(this.outer.maxIdle), lost).catch(() => true);
     if (!isDrained) {
       const problem = "the work has returned, but its statements on tx have gone on for longer than maxIdle";
       throw databaseError(problem, "await every query and nested call inside the work");
-    }
-  }
-
-  async #takeTurn<T>(signals: (AbortSignal | undefined)[], join: Join<T>): Promise<T> {
-    const waiting = new AbortController();
-    const stopFollowing = follow(waiting, [...signals, this.outer.session.lost]);
-    const previous = this.#lastTurn ?? Promise.resolve();
-    const turn = unlessAborted(previous, waiting.signal).then(() => join(waiting.signal));
-    this.#lastTurn = Promise.allSettled([previous, turn]).then(() => undefined);
-    try {
-      return await turn;
-    } finally {
-      stopFollowing();
     }
   }
 

@@ -1,6 +1,7 @@
 // Asks the engine what the application's own SQL does: whether it begins or ends a transaction, and whether it writes.
 
 import { Request } from "../message";
+import { refuse } from "../mistakes";
 import { invoke, NO_HANDLE } from "../native";
 import type { Dialect } from "./pool";
 
@@ -10,10 +11,6 @@ import type { Dialect } from "./pool";
  * @internal
  */
 export type Control = "begin" | "commit" | "rollback" | "other";
-
-function describe(sql: string, dialect: Dialect): Request {
-  return new Request().text(dialect.toUpperCase()).text(sql);
-}
 
 /**
  * Returns the SQL in the first argument of a driver's `query`, `execute` or `prepare`.
@@ -31,26 +28,33 @@ export function sqlOf(query: unknown): string {
 }
 
 /** @internal */
-export function controlOf(sql: string, dialect: Dialect): Control | undefined {
-  const control = invoke("sqlEffects", NO_HANDLE, describe(sql, dialect)).text() as Control | "";
-  return control === "" ? undefined : control;
+export interface Effects {
+  readonly control: Control | undefined;
+  /** Whether the SQL changes rows. The engine cannot tell what a function or procedure does. */
+  readonly writes: boolean;
+  /** Whether the database commits before it runs the SQL, as MySQL does for DDL. */
+  readonly commitsImplicitly: boolean;
 }
 
 /** @internal */
-export interface Effects {
-  /** Whether the SQL changes rows. The engine cannot tell what a function or procedure does. */
-  readonly writes: boolean;
-  /** A table that the statement writes, and that the work has read on another connection. */
-  readonly tableReadElsewhere: string | undefined;
+export function effectsOf(sql: string, dialect: Dialect): Effects {
+  const reply = invoke("sqlEffects", NO_HANDLE, new Request().text(dialect.toUpperCase()).text(sql));
+  const control = reply.text() as Control | "";
+  const writes = reply.flag();
+  // Only a request with a transaction gets the name of a table here.
+  reply.text();
+  return { control: control === "" ? undefined : control, writes, commitsImplicitly: reply.flag() };
 }
 
 /**
- * Shows a statement to the engine's transaction of some work. `isOwn` is whether it runs on the connection of that.
+ * Returns what a statement of the work does to its transaction. Throws if the database would commit at it.
  * @internal
  */
-export function showStatement(transaction: number, sql: string, dialect: Dialect, isOwn: boolean): Effects {
-  const reply = invoke("sqlEffects", transaction, describe(sql, dialect).flag(isOwn));
-  // The statement's control of the transaction comes first.
-  reply.text();
-  return { writes: reply.flag(), tableReadElsewhere: reply.text() || undefined };
+export function checkStatement(sql: string, dialect: Dialect): Control | undefined {
+  const { control, commitsImplicitly } = effectsOf(sql, dialect);
+  if (commitsImplicitly && control === undefined) {
+    const advice = "send it before or after the work, and write DELETE instead of TRUNCATE";
+    refuse({ mistake: "committing-statement", details: { advice } });
+  }
+  return control;
 }

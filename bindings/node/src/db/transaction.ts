@@ -2,21 +2,20 @@
 
 import { onAbort } from "../abort";
 import { BusyError, databaseError, nameLock } from "../errors";
+import { describeFingerprint, type Fingerprint } from "../fingerprint";
 import type { Grant, Held, NamedToken } from "../grant";
 import { Request } from "../message";
-import { reportAfter } from "../mistakes";
 import { invoke, NO_HANDLE } from "../native";
 import type { Adapter } from "./adapter";
 import { AdapterConnection } from "./adapter-pool";
 import type { Database, Use } from "./database";
 import { lend } from "./lend";
 import { Outer } from "./outer";
-import { describeDriver, runAlone, type Step, Transaction } from "./phases";
+import { describeDriver, noteSchema, runAlone, type Step, Transaction } from "./phases";
 import type { Pool } from "./pool";
 import { recognize } from "./recognize";
 import { Scope, scopeOn } from "./scope";
 import type { PoolWait } from "./session";
-import { currentWork } from "./work-context";
 
 /** The engine only ever lowers the idle limit of a connection, so this leaves it as it is. */
 const NO_IDLE_LIMIT_MILLIS = 24 * 86_400_000;
@@ -31,7 +30,7 @@ export interface Plan<T> {
   /** What the work's lease shows, if that is not the grant itself. */
   readonly held?: Held;
   /** Set for an idempotent call that uses the grant of an earlier one in its transaction. */
-  readonly again?: { readonly fingerprint: string | undefined };
+  readonly again?: { readonly fingerprint: Fingerprint | undefined };
 }
 
 /**
@@ -69,13 +68,15 @@ interface Created {
   readonly maxIdle: number | undefined;
 }
 
-/** Creates the engine's transaction, and tells it of the work around it, whose commit its mistakes also stop. */
-function newTransaction<T>(grant: Grant, use: Use, isJoined: boolean, { again }: Plan<T>): Created {
+/** Creates the engine's transaction, and tells it of the work that it joins, whose commit its mistakes also stop. */
+function newTransaction<T>(grant: Grant, use: Use, parent: Scope | undefined, { again }: Plan<T>): Created {
+  const isJoined = parent !== undefined;
   const request = describeDriver(use.pool).flag(isJoined).duration(use.maxIdle).duration(use.wait);
-  request.flag(again !== undefined).flag(again?.fingerprint !== undefined).text(again?.fingerprint);
+  describeFingerprint(request.flag(again !== undefined), again?.fingerprint);
   const created = invoke("newTransaction", grant.handle, request.text(undefined));
   const handle = created.number();
-  const around = currentWork()?.openTransactions() ?? [];
+  noteSchema(handle, use.pool);
+  const around = parent?.openTransactions() ?? [];
   if (around.length > 0) {
     const handles = new Request().number(around.length);
     around.forEach((outer) => handles.number(outer));
@@ -171,7 +172,7 @@ async function complete<T>({ outer, transaction }: Scope, plan: Plan<T>, work: (
  */
 export async function transact<T>(grant: Grant, use: Use, plan: Plan<T>): Promise<Outcome<T>> {
   const wait = poolWait(grant, use);
-  const created = newTransaction(grant, use, false, plan);
+  const created = newTransaction(grant, use, undefined, plan);
   const transaction = await Transaction.connect(use.pool, created.handle, wait, grant.signal);
   const { session } = transaction;
   const outer = new Outer(transaction, created.maxIdle ?? NO_IDLE_LIMIT_MILLIS);
@@ -208,17 +209,13 @@ export async function join<T>(parent: Scope, grant: Grant, use: Use, plan: Plan<
   const held = plan.held ?? grant;
   // The idle limit is that of the outermost work, which joined work must not shorten.
   const joinedUse = { ...use, maxIdle: NO_IDLE_LIMIT_MILLIS };
-  const transaction = new Transaction(newTransaction(grant, joinedUse, true, plan).handle, outer.session);
+  const transaction = new Transaction(newTransaction(grant, joinedUse, parent, plan).handle, outer.session);
   const scope = newScope(outer, transaction, parent, use, held);
   const undoJoined = outer.mark();
   const work = async (): Promise<T> => {
     // Closing the connection would have ended the outer work too, so an abort during the opening takes effect only now.
     held.signal.throwIfAborted();
     return await scope.run(() => plan.work(txOf(scope), scope));
-  };
-  const reportUndone = (): void => {
-    const advice = "give an inner lock tx as db, and wrap the callback of a shared queue in AsyncResource.bind";
-    reportAfter(use.site.finding("undone-join", { name: held.locks[0].name, advice }));
   };
   parent.child = scope;
   try {
@@ -227,7 +224,7 @@ export async function join<T>(parent: Scope, grant: Grant, use: Use, plan: Plan<
       opened.kind === "done"
         ? { ran: false, record: opened.text }
         : { ran: true, value: await complete(scope, plan, work) };
-    outer.add(transaction, use.owner ? undefined : reportUndone);
+    outer.add(transaction);
     return outcome;
   } catch (error) {
     undoJoined();

@@ -2,11 +2,9 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import { captureLockScopes, outsideLockScopes } from "../identity";
-
 /** @internal */
 export interface WorkInContext {
-  /** Returns the engine's transactions of this work and of all work around it, as far as that is still running. */
+  /** Returns the engine's transactions of the work that this one has joined, and then its own, as far as they are running. */
   openTransactions(): number[];
 }
 
@@ -45,24 +43,22 @@ export function inWork<T>(work: WorkInContext | undefined, callback: () => T): T
  * @internal
  */
 export function outsideWork<T>(callback: () => T): T {
-  return inWork(undefined, () => outsideLockScopes(callback));
+  return inWork(undefined, callback);
 }
 
 /**
  * Makes the callbacks among a driver's arguments run in their caller's work. A driver calls them in the context of
- * whoever has opened or released the connection, so one request's code could join another's transaction,
- * or re-enter its locks.
+ * whoever has opened or released the connection, so one request's code would count as part of another's work.
  * @internal
  */
 export function bindCallbacks(args: readonly unknown[]): unknown[] {
   const work = storage.getStore();
-  const inLockScopes = captureLockScopes();
   return args.map((arg) => {
     if (typeof arg !== "function") {
       return arg;
     }
     return function (this: unknown, ...results: unknown[]): unknown {
-      return inWork(work, () => inLockScopes((): unknown => Reflect.apply(arg, this, results)));
+      return inWork(work, (): unknown => Reflect.apply(arg, this, results));
     };
   });
 }

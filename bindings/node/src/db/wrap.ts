@@ -1,6 +1,6 @@
-// Replaces a method of one object of a driver or an ORM, and reports what an ORM's version lacks for that.
+// Replaces a method of one object of a driver or an ORM, and refuses a version that lacks one.
 
-import { reportDuring } from "../mistakes";
+import { refuse } from "../mistakes";
 
 /**
  * Runs instead of a method of `self`. `proceed` calls the original, with the same arguments unless it is given others.
@@ -57,10 +57,10 @@ export class Patches {
   }
 
   /** The caller is work that is about to begin. */
-  reportMissing(): void {
-    const framework = this.#framework;
-    for (const hook of this.#missing) {
-      reportDuring({ mistake: "missing-hook", place: `${framework} ${hook}`, details: { framework, hook } });
+  refuseMissing(): void {
+    const [hook] = this.#missing;
+    if (hook !== undefined) {
+      refuse({ mistake: "missing-hook", details: { framework: this.#framework, hook } });
     }
   }
 }

@@ -32,8 +32,16 @@ interface Connection {
 interface Executor {
   /** The instances from `withPlugin` and `withSchema` share it. */
   readonly adapter: object;
+  readonly plugins: readonly object[];
   compileQuery(node: object, id: object): { sql: string };
   provideConnection<T>(consumer: (connection: Connection) => Promise<T>): Promise<T>;
+}
+
+/** The part of an instance that builds a query without sending it. */
+interface Builder {
+  withoutPlugins(): Builder;
+  withPlugin(plugin: object): Builder;
+  selectFrom(table: string): { toOperationNode(): { from: { froms: [{ table: { schema?: { name: string } } }] } } };
 }
 
 const QUERY_ID = { queryId: "leasehold" };
@@ -56,6 +64,13 @@ const gates = new WeakMap<Connection, Gate>();
 const connections = new WeakMap<object, Connection>();
 
 const executorOf = (db: unknown): Executor => (db as { getExecutor(): Executor }).getExecutor();
+
+/** Returns the argument of the instance's last `withSchema`. The application's own plugins must see no query of ours. */
+function schemaOf(db: unknown): string | undefined {
+  const plugin = executorOf(db).plugins.find((it) => it.constructor.name === "WithSchemaPlugin");
+  const query = plugin && (db as Builder).withoutPlugins().withPlugin(plugin).selectFrom("a").toOperationNode();
+  return query?.from.froms[0].table.schema?.name;
+}
 
 async function connectionOf(tx: object): Promise<Connection> {
   const connection = connections.get(tx) ?? (await executorOf(tx).provideConnection((it) => Promise.resolve(it)));
@@ -162,6 +177,6 @@ export function fromKysely<Tx>(db: KyselyLike<Tx>): Adapter<Tx> {
       transaction: (work) => db.transaction().execute(work),
       execute: (tx, statement) => execute(dialect, tx as object, statement),
     },
-    { core: executor.adapter, patches, attach: (tx, gate) => attach(patches, tx as object, gate) },
+    { core: executor.adapter, schema: schemaOf(db), patches, attach: (tx, gate) => attach(patches, tx as object, gate) },
   );
 }

@@ -2,6 +2,7 @@
 
 import { MAX_TIMER_MILLIS } from "../../abort";
 import { databaseError } from "../../errors";
+import { refuse } from "../../mistakes";
 import {
   type Adapter,
   type AdapterResult,
@@ -19,7 +20,7 @@ import {
 import { noticeStatement, startWatching } from "../elsewhere";
 import type { Dialect } from "../pool";
 import { serverCode } from "../server-error";
-import { sqlOf } from "../statement";
+import { effectsOf, sqlOf } from "../statement";
 import { Patches } from "../wrap";
 
 /** A `PrismaClient`, with or without extensions. */
@@ -34,6 +35,7 @@ interface Internals {
   readonly _clientVersion: string;
   /** The client without its extensions. */
   readonly _originalClient: object;
+  readonly _engineConfig?: { readonly adapter?: { readonly options?: { readonly schema?: string } } };
 }
 
 interface PrismaTransaction {
@@ -88,6 +90,16 @@ function transactionOf(client: unknown): string | undefined {
   return id;
 }
 
+/** `gate` is that of the transaction in which the request was made, unless that has ended. */
+function refuseEscape(gate: Gate | undefined): never {
+  try {
+    return refuse({ mistake: "escaped-statement", details: { cause: ESCAPE, advice: "send and await each query on tx itself" } });
+  } catch (error) {
+    gate?.spoil(error);
+    throw error;
+  }
+}
+
 /** Prisma runs a request's extensions between these two methods, and they may move it to another transaction. */
 function watch(patches: Patches, client: object, dialect: Dialect): void {
   patches.wrap(client, "_request", ([given, ...others], proceed, caller) => {
@@ -107,7 +119,10 @@ function watch(patches: Patches, client: object, dialect: Dialect): void {
     const id = request.transaction?.id;
     const sql = sqlOfRequest(request, dialect);
     const madeIn = request[MADE_IN] ?? id;
-    noticeStatement(client, id, sql, madeIn === id ? undefined : ESCAPE);
+    if (madeIn !== id && effectsOf(sql, dialect).writes) {
+      refuseEscape(gates.get(madeIn));
+    }
+    noticeStatement(client, id, sql);
     return await sendThrough(gates.get(id), sql, proceed);
   });
 }
@@ -166,8 +181,9 @@ export function fromPrisma<Tx>(prisma: PrismaLike<Tx>): Adapter<Tx> {
   if (startWatching(core)) {
     watch(patches, core, dialect);
   }
+  const schema = (prisma as unknown as Internals)._engineConfig?.adapter?.options?.schema;
   return withHooks<Tx>(
     { dialect, orm: prisma, transaction: (work) => prisma.$transaction(work, NO_LIMITS), execute },
-    { core, patches, attach },
+    { core, schema, patches, attach },
   );
 }

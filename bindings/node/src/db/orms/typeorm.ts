@@ -116,6 +116,7 @@ export function fromTypeOrm<Tx>(dataSource: TypeOrmLike<Tx>): Adapter<Tx> {
     },
     {
       core: dataSource,
+      schema: (dataSource.options as { schema?: string }).schema,
       patches,
       attach: (tx, gate) => attach(dialect, patches, runnerOf(tx), gate),
       hasQueue: () => hasQueue(dataSource.driver),
