@@ -77,6 +77,12 @@ pub fn keep(transaction: Handle, mut request: Request<'_>) -> Result<Reply> {
     Ok(Reply::done())
 }
 
+/// Takes the schema that an ORM maps the work's tables to. It must come before the first phase.
+pub fn set_schema(transaction: Handle, mut request: Request<'_>) -> Result<Reply> {
+    get(transaction)?.set_schema(request.text());
+    Ok(Reply::done())
+}
+
 /// Replies whether the open work could read data from before a lock without `db`.
 pub fn has_snapshot(transaction: Handle, _: Request<'_>) -> Result<Reply> {
     Ok(Reply::done().flag(get(transaction)?.has_snapshot()))
