@@ -138,8 +138,8 @@ export class CallSite {
 }
 
 /**
- * Writes what `mistakes::check` reads. `absent` has the words that a template makes of an absent value. A refusal comes every
- * time, so the work's name can stand in for its identity.
+ * Writes what `mistakes::check` reads. `absent` has the words that a template makes of an absent value. A refusal
+ * comes every time, so the work's name can stand in for its identity.
  */
 function describeCheck(text: string, work: AnyFunction, absent: string): Request {
   return new Request().text(text).text(nameOf(work)).text(nameOf(work)).text(absent).text(OBJECT_AS_TEXT);

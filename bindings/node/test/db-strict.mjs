@@ -73,7 +73,7 @@ function testPrisma() {
     return result;
   };
 
-  test("a write that an extension or a batch takes out of tx is refused, and fails work that catches the error", async (t) => {
+  test("a write that an extension or a batch takes out of tx fails the work, even if that is caught", async (t) => {
     const { orm, book, booked, client } = await openOrm(t, postgres, "prisma");
     const secured = fromPrisma(orm.$extends({ query: { $allModels: { $allOperations: inBatch(orm) } } }));
     const works = [

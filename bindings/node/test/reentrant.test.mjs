@@ -55,7 +55,6 @@ test("a request that a shared limiter starts in another's scope does not share i
   const client = clientOf(t);
   const limit = limitTo(1);
   const [limited, queued] = [gate(), gate()];
-  let second;
   const first = client.scope().run((scope) =>
     scope.lock("a").run(async () => {
       await limit(() => (limited.open(), queued.passed));
@@ -63,7 +62,7 @@ test("a request that a shared limiter starts in another's scope does not share i
     }),
   );
   await limited.passed;
-  second = limit(() => client.scope().lock("a").tryRun(unexpected));
+  const second = limit(() => client.scope().lock("a").tryRun(unexpected));
   await new Promise(setImmediate);
   queued.open();
   assert.equal((await first).ran, false);

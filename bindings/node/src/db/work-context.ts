@@ -4,7 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 /** @internal */
 export interface WorkInContext {
-  /** Returns the engine's transactions of the work that this one has joined, and then its own, as far as they are running. */
+  /** Returns the engine's transactions of the running work that this one has joined, and then its own. */
   openTransactions(): number[];
 }
 

@@ -92,8 +92,9 @@ function transactionOf(client: unknown): string | undefined {
 
 /** `gate` is that of the transaction in which the request was made, unless that has ended. */
 function refuseEscape(gate: Gate | undefined): never {
+  const details = { cause: ESCAPE, advice: "send and await each query on tx itself" };
   try {
-    return refuse({ mistake: "escaped-statement", details: { cause: ESCAPE, advice: "send and await each query on tx itself" } });
+    return refuse({ mistake: "escaped-statement", details });
   } catch (error) {
     gate?.spoil(error);
     throw error;
