@@ -41,7 +41,7 @@ pub struct Options {
     pub canonical: Option<Vec<u8>>,
     /// How long to wait for a concurrent caller. Defaults to two TTLs, and at least 10 seconds.
     pub wait: Option<Duration>,
-    /// How long the result is kept. Defaults to 24 hours.
+    /// How long the result is kept. Defaults to for ever with `db`, and otherwise to 24 hours.
     pub remember: Option<Remember>,
     /// The options of the key's lock. Offer [`Setting::Ttl`] and [`Setting::Note`].
     pub lock: Vec<Setting>,

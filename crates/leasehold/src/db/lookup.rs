@@ -74,7 +74,7 @@ async fn ask(
     options: LookupOptions,
     since: Option<BootTime>,
 ) -> Result<Begun> {
-    let row_lookup = Arc::new(RowLookup::new(options, call.is_forever()));
+    let row_lookup = Arc::new(RowLookup::new(options, call.keeps_row_forever()));
     let reason = match Box::pin(call.begin_with(Some(&row_lookup))).await {
         Ok(ControlFlow::Continue(run)) => return Ok(Begun::Run(run)),
         Ok(ControlFlow::Break(remembered)) => match row_lookup.row() {

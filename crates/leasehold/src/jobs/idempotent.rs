@@ -32,7 +32,7 @@ use crate::primitives::run::{poll_under, span_of};
 
 /// The key of every call's marker. `leasehold run NAME --once-key done` uses the same one.
 const DONE: &str = "done";
-/// How long a result is kept, unless the caller or the configuration says otherwise.
+/// How long the lock store keeps a result, unless the caller or the configuration says otherwise.
 const DEFAULT_REMEMBER: Duration = Duration::from_secs(24 * 3600);
 /// The shortest default wait. Some stores round a short TTL up.
 const MIN_DEFAULT_WAIT: Duration = Duration::from_secs(10);
@@ -141,13 +141,13 @@ impl Idempotent {
     }
 
     /// Sets how long the result is kept. After that, the key runs again. Defaults to the configuration key `once_keep`,
-    /// or else to 24 hours.
+    /// or else to for ever with [`run_in`](Self::run_in), and to 24 hours with [`run`](Self::run).
     pub fn remember(self, duration: Duration) -> Self {
         Self { remember: Some(Remember::For(duration)), ..self }
     }
 
-    /// Keeps the result for ever, in the database of [`run_in`](Self::run_in). [`run`](Self::run) refuses such a call,
-    /// because a lock store is no place for permanent records.
+    /// Keeps the result for ever in the database of [`run_in`](Self::run_in), whatever `once_keep` says. [`run`](Self::run)
+    /// refuses such a call, because a lock store is no place for permanent records.
     pub fn remember_forever(self) -> Self {
         Self { remember: Some(Remember::Forever), ..self }
     }
@@ -217,8 +217,8 @@ impl Idempotent {
 
     /// Deletes the stored result, so that the next caller does the work again. Returns whether the key was done.
     ///
-    /// Of work that ran in a database, it reaches only the row that the key's marker names. Prefer
-    /// [`forget_in`](Self::forget_in) for that.
+    /// Of work that ran in a database, it reaches only the row that the key's marker names, and the marker may have expired.
+    /// Prefer [`forget_in`](Self::forget_in) for that.
     ///
     /// # Errors
     ///
@@ -246,7 +246,7 @@ impl Idempotent {
 
     /// Returns the stored result, or takes the key's lock.
     pub(crate) async fn begin(&self) -> Result<ControlFlow<Replay, IdempotentRun>> {
-        if self.is_forever() {
+        if self.remember == Some(Remember::Forever) {
             let error = ConfigError::new("a call is remembered forever only with db, which keeps its result");
             let help = "give the call db, or remember it for a limited time, such as 30d";
             return Err(error.code(Code::DATABASE).help(help).into());
@@ -315,8 +315,12 @@ impl Idempotent {
         Ok(wait_or_default(self.wait, self.job.lock.options(true)?.ttl))
     }
 
-    pub(crate) fn is_forever(&self) -> bool {
-        self.remember == Some(Remember::Forever)
+    /// Returns whether a call with `db` gives its row no expiry.
+    pub(crate) fn keeps_row_forever(&self) -> bool {
+        match self.remember {
+            Some(remember) => remember == Remember::Forever,
+            None => self.job.file().once_keep.is_none(),
+        }
     }
 
     pub(crate) fn may_wait(&self) -> bool {

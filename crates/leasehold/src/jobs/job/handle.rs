@@ -226,6 +226,8 @@ impl Job {
     }
 
     /// Sets how long the marker of a period or key is kept. Defaults to two periods, or to 30 days for a key.
+    ///
+    /// It also limits the row of [`run_in`](Self::run_in), which is otherwise kept for ever for a key.
     pub fn remember(self, duration: Duration) -> Self {
         self.set(|options| options.once_keep = Some(duration))
     }
@@ -363,6 +365,9 @@ impl Job {
 
     /// Deletes the marker and the attempts of the current period or key, so that the job can run again. Returns whether
     /// there was a marker. A job that has a [schedule](Self::schedule) then runs within a minute.
+    ///
+    /// Of work that ran in a database, it reaches only the row that the marker names. The row of a key outlasts its marker,
+    /// which the next run restores.
     ///
     /// # Errors
     ///

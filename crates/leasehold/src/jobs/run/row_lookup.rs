@@ -12,11 +12,16 @@ use crate::markers;
 /// of a `forget` outlasts the row.
 pub(super) const FOREVER: Duration = Duration::from_secs(49 * 365 * 24 * 3600);
 
+/// Returns whether a row that has this much time `left` was stored for ever.
+pub(crate) fn is_forever(left: Duration) -> bool {
+    left > FOREVER / 2
+}
+
 /// How one try of such a call asks the lock store, and which row a marker has named.
 #[derive(Debug)]
 pub(crate) struct RowLookup {
     pub(crate) options: LookupOptions,
-    /// Whether the call is remembered for ever.
+    /// Whether the call keeps its row for ever.
     pub(super) is_forever: bool,
     row: Mutex<Option<String>>,
 }

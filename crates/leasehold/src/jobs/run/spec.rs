@@ -7,7 +7,7 @@ use std::time::Duration;
 use leasehold_core::{Error, LockName, MAX_DURATION, Marker, Owner, Result, Token, fault};
 use serde_json::{Value, json};
 
-use super::row_lookup::{FOREVER, LookupOptions, RowLookup};
+use super::row_lookup::{FOREVER, LookupOptions, RowLookup, is_forever};
 use crate::client::Leasehold;
 use crate::config::enclosing::{self, Enclosing};
 use crate::config::{OnceAfter, Variables};
@@ -380,19 +380,23 @@ impl RunSpec {
     pub(crate) fn lifetime_of_row(&self, committed: Option<&Committed>) -> Duration {
         match committed.and_then(|committed| committed.recovered_for) {
             Some(left) => left,
-            None if self.row_lookup.as_ref().is_some_and(|row_lookup| row_lookup.is_forever) => FOREVER,
+            None if self.keeps_row_forever() => FOREVER,
             None => self.marker_lifetime,
         }
     }
 
-    /// A marker ends with its row, unless a call has stored that row for ever. That may have been another call, years ago.
+    /// A key is done for good, unless its lifetime was given. A call's settings always have one, which is for its marker.
+    fn keeps_row_forever(&self) -> bool {
+        match &self.row_lookup {
+            Some(row_lookup) => row_lookup.is_forever,
+            None => self.settings.once.as_ref().is_some_and(|once| once.spec.is_constant() && once.keep.is_none()),
+        }
+    }
+
+    /// A marker ends with its row, unless that is kept for ever. Another run may have stored it, years ago.
     fn lifetime_of_marker(&self, committed: Option<&Committed>) -> Duration {
         let of_row = self.lifetime_of_row(committed);
-        if self.row_lookup.is_some() && of_row > FOREVER / 2 {
-            of_row.min(self.marker_lifetime)
-        } else {
-            of_row
-        }
+        if is_forever(of_row) { of_row.min(self.marker_lifetime) } else { of_row }
     }
 
     /// Builds the marker that says that its slot is done.
@@ -423,7 +427,8 @@ impl RunSpec {
             is_backfill: self.state.is_for_earlier_firing,
             remembered,
             row: committed.and_then(|committed| committed.row.clone()),
-            is_row_forever: self.lifetime_of_row(committed) > self.lifetime_of_marker(committed),
+            is_row_forever: committed.is_some()
+                && self.lifetime_of_row(committed) > self.lifetime_of_marker(committed),
         }
     }
 
