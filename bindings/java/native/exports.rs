@@ -9,7 +9,7 @@ use jni::objects::{JByteArray, JClass};
 use jni::sys::{JNI_VERSION_1_8, JavaVM, jint, jlong};
 use leasehold_native::operation::{self, Operation};
 use leasehold_native::{
-    call, client, db, election, idempotent, job, kept, lease, log, meter, mistakes, parse, password,
+    call, client, db, election, idempotent, job, kept, lease, log, lookup, meter, mistakes, parse, password,
     schedule, sql,
 };
 
@@ -85,6 +85,7 @@ export! {
     Java_io_leasehold_Native_letExpire => lease::let_expire,
     Java_io_leasehold_Native_forgetLease => lease::forget,
     Java_io_leasehold_Native_beginJob => job::begin,
+    Java_io_leasehold_Native_beginJobIn => job::begin_in,
     Java_io_leasehold_Native_beginJobAfter => job::begin_after,
     Java_io_leasehold_Native_setFailureReason => job::set_failure_reason,
     Java_io_leasehold_Native_endJob => job::end,
@@ -114,8 +115,8 @@ export! {
     Java_io_leasehold_Native_databaseSql => db::sql,
     Java_io_leasehold_Native_sqlEffects => sql::effects,
     Java_io_leasehold_Native_beginIdempotentIn => idempotent::begin_in,
-    Java_io_leasehold_Native_continueLookup => idempotent::continue_lookup,
-    Java_io_leasehold_Native_endLookup => idempotent::end_lookup,
+    Java_io_leasehold_Native_continueLookup => lookup::go_on,
+    Java_io_leasehold_Native_endLookup => lookup::end,
     Java_io_leasehold_Native_newLookupTransaction => db::new_lookup,
     Java_io_leasehold_Native_newForget => db::new_forget,
     Java_io_leasehold_Native_keepLease => db::keep,

@@ -7,7 +7,7 @@ use crate::handles::Table;
 use crate::lease::{self, Owner};
 use crate::message::{Reply, Request};
 use crate::worker::{Handle, Worker};
-use crate::{call, client, idempotent};
+use crate::{call, client, idempotent, lookup};
 
 static TRANSACTIONS: Table<Transaction> = Table::new();
 
@@ -56,9 +56,7 @@ pub fn new_sweep(_: Handle, mut request: Request<'_>) -> Result<Reply> {
 pub fn new_lookup(lookup: Handle, mut request: Request<'_>) -> Result<Reply> {
     let dialect = db::dialect(&request.text())?;
     let placeholders = db::placeholders(&request.text())?;
-    let transaction =
-        idempotent::read_lookup(lookup, |lookup| Transaction::of_lookup(lookup, dialect, placeholders));
-    Ok(Reply::done().number(TRANSACTIONS.add(transaction??)))
+    Ok(Reply::done().number(TRANSACTIONS.add(lookup::transaction(lookup, dialect, placeholders)?)))
 }
 
 /// Replies with the handle of the transaction that forgets an idempotent call.

@@ -2,23 +2,37 @@
 
 use std::ops::ControlFlow;
 
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use leasehold::bindings::db::{Dialect, Placeholders, Transaction};
 use leasehold::bindings::idempotent::{
     ABSENT_FINGERPRINT, Begun, Description, Lookup, Options, Remember, Replay, Run, Value,
 };
 use leasehold::bindings::lock::Setting;
 use leasehold::{Lost, LostReason, Result};
 
-use crate::handles::Table;
 use crate::lease::{self, Owner};
 use crate::message::{Reply, Request};
-use crate::worker::{Handle, Worker};
-use crate::{call, client};
+use crate::worker::Handle;
+use crate::{call, client, lookup};
 
-/// What the result of [`begin_in`] starts with if the binding must read the row. A replay has 0, and a run 1.
-const LOOKUP: i64 = 2;
+/// A call that must read its row.
+struct CallLookup {
+    /// The name of its lock.
+    name: String,
+    lookup: Lookup,
+}
 
-/// Each has the name of its lock.
-static LOOKUPS: Table<(String, Lookup)> = Table::new();
+impl lookup::Lookup for CallLookup {
+    fn transaction(&self, dialect: Dialect, placeholders: Placeholders) -> Result<Transaction> {
+        Transaction::of_lookup(&self.lookup, dialect, placeholders)
+    }
+
+    fn go_on(self: Box<Self>) -> BoxFuture<'static, Result<Reply>> {
+        let Self { name, lookup } = *self;
+        async move { describe(&name, lookup.go_on().await?).await }.boxed()
+    }
+}
 
 /// Reads `FOREVER`, or `FOR` and a duration, which is not set for the default.
 fn read_remember(request: &mut Request<'_>) -> Option<Remember> {
@@ -75,7 +89,7 @@ async fn describe(name: &str, begun: Begun) -> Result<Reply> {
         Begun::Replay(replay) => describe_replay(&replay),
         Begun::Lookup(lookup) => {
             let wait = lookup.connection_wait()?;
-            Reply::done().number(LOOKUP).number(LOOKUPS.add((name.to_owned(), lookup))).duration(Some(wait))
+            lookup::describe(CallLookup { name: name.to_owned(), lookup }, wait)
         }
     })
 }
@@ -88,23 +102,6 @@ pub fn begin_in(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     call::start(
         async move { describe(description.name(), description.begin_in(&client, is_joined).await?).await },
     )
-}
-
-/// Reads a lookup. `read` must not wait.
-pub(crate) fn read_lookup<R>(lookup: Handle, read: impl FnOnce(&Lookup) -> R) -> Result<R, Lost> {
-    LOOKUPS.read(lookup, |(_, lookup)| read(lookup)).ok_or(Lost::new(LostReason::Released))
-}
-
-/// Frees a lookup whose row has been read, and starts a call with a result like that of [`begin_in`].
-pub fn continue_lookup(lookup: Handle, _: Request<'_>) -> Result<Reply> {
-    let (name, lookup) = LOOKUPS.remove(lookup).ok_or(Lost::new(LostReason::Released))?;
-    call::start(async move { describe(&name, lookup.go_on().await?).await })
-}
-
-/// Frees a lookup. It does nothing a second time.
-pub fn end_lookup(lookup: Handle, _: Request<'_>) -> Result<Reply> {
-    drop(LOOKUPS.remove(lookup));
-    Ok(Reply::done())
 }
 
 /// Reads the result of the work, if the request has an encoding.
@@ -141,9 +138,4 @@ pub fn forget(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let client = client::get(client)?;
     let description = read_description(&mut request)?;
     call::start(async move { Ok(Reply::done().flag(description.forget(&client).await?)) })
-}
-
-/// Frees a worker's lookups.
-pub(crate) fn end_worker(worker: &Worker) {
-    drop(LOOKUPS.remove_all(worker));
 }

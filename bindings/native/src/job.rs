@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, Value};
+use leasehold::bindings::job::{Description, Lookups, Options, Previous, Run, Skipped, Value};
 use leasehold::bindings::schedule;
 use leasehold::jobs::Ending;
 use leasehold::{Lost, LostReason, Result, Skip, StopHandle};
@@ -13,7 +13,7 @@ use crate::handles::Table;
 use crate::lease::Owner;
 use crate::message::{Reply, Request};
 use crate::worker::{Handle, Worker};
-use crate::{call, client, convert, lease};
+use crate::{call, client, convert, lease, lookup};
 
 /// The runs that have ended with an attempt left, by the handles of their leases, until [`begin_after`] takes them.
 static RETRYABLE: Table<Previous> = Table::new();
@@ -81,6 +81,7 @@ pub(crate) fn read_scheduled(request: &mut Request<'_>) -> Result<(Description, 
         match request.text().to_ascii_lowercase().as_str() {
             "catch_up" => schedule.catch_up = request.duration(),
             "spring_cron" => schedule.spring_cron = request.optional_text(),
+            "reads_rows" => schedule.reads_rows = request.flag(),
             option => {
                 let Ok(is_known) = options.set(library_name(option), NextValue(request));
                 assert!(is_known, "{option} is not an option of a job");
@@ -100,6 +101,17 @@ pub fn begin(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     })
 }
 
+/// Like [`begin`], for a job with `db`. The result may also be a lookup, and so may that of a later [`begin_after`].
+pub fn begin_in(client: Handle, mut request: Request<'_>) -> Result<Reply> {
+    let client = client::get(client)?;
+    let description = read_description(&mut request)?;
+    let lookups = Lookups::new(request.flag());
+    call::start(lookup::drive(lookups.clone(), async move {
+        let begun = description.begin_in(&client, lookups).await?;
+        Ok(describe(Reply::done(), &description, begun).await)
+    }))
+}
+
 /// Replies whether an attempt may follow the run that has ended under this lease, and then with a call that stands by for
 /// it. That call's result says whether the run's outcome is replaced, and then goes on as that of [`begin`].
 pub fn begin_after(client: Handle, mut request: Request<'_>) -> Result<Reply> {
@@ -109,12 +121,12 @@ pub fn begin_after(client: Handle, mut request: Request<'_>) -> Result<Reply> {
         return Ok(Reply::done().flag(false));
     };
     let description = read_description(&mut request)?;
-    let call = call::add(async move {
+    let call = call::add(lookup::drive(previous.lookups(), async move {
         Ok(match description.begin_after(&client, &previous).await {
             Some(begun) => describe(Reply::done().flag(true), &description, begun).await,
             None => Reply::done().flag(false),
         })
-    });
+    }));
     Ok(Reply::done().flag(true).number(call))
 }
 

@@ -20,6 +20,7 @@ pub mod job;
 pub mod kept;
 
 pub mod lease;
+pub mod lookup;
 
 pub mod scope;
 

@@ -9,7 +9,7 @@ use leasehold::bindings::schedule::Schedule;
 use crate::handles::Table;
 use crate::message::{Reply, Request};
 use crate::worker::{Handle, Worker};
-use crate::{call, client, job};
+use crate::{call, client, job, lookup};
 
 /// The schedules that have not been stopped, with the names of their jobs.
 static SCHEDULES: Table<Arc<(String, Schedule)>> = Table::new();
@@ -47,18 +47,20 @@ pub fn after_grace(schedule: Handle, mut request: Request<'_>) -> Result<Reply> 
     })
 }
 
-/// Takes the lease of the previous run. The result says whether there is another, and then describes it.
+/// Takes the lease of the previous run. The result says whether there is another, and then describes it. With the option
+/// `reads_rows`, it may also be a lookup.
 pub fn next_run(schedule: Handle, mut request: Request<'_>) -> Result<Reply> {
     job::leave_retry_to_schedule(request.number());
     let named = SCHEDULES.read(schedule, Arc::clone);
-    call::start(async move {
+    let lookups = named.as_deref().map(|(_, schedule)| schedule.lookups()).unwrap_or_default();
+    call::start(lookup::drive(lookups, async move {
         if let Some((name, schedule)) = named.as_deref()
             && let Some(run) = schedule.next_run().await
         {
             return Ok(job::describe_run(Reply::done(), name, run).await);
         }
         Ok(Reply::done().flag(false))
-    })
+    }))
 }
 
 /// It does nothing a second time.

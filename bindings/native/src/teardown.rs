@@ -1,7 +1,7 @@
 //! The end of a worker, whose code can no longer end what it has begun.
 
 use crate::worker::Worker;
-use crate::{call, client, db, election, idempotent, job, kept, lease, log, password, schedule, scope};
+use crate::{call, client, db, election, job, kept, lease, log, lookup, password, schedule, scope};
 
 /// Cancels the worker's calls and stops its schedules. Its leases end with their TTL, as if its process had died, because
 /// requests that it has sent under them may still be on their way.
@@ -11,7 +11,7 @@ pub fn end_worker(worker: &Worker) {
     schedule::end_worker(worker);
     kept::end_worker(worker);
     db::end_worker(worker);
-    idempotent::end_worker(worker);
+    lookup::end_worker(worker);
     job::end_worker(worker);
     lease::end_worker(worker);
     election::end_worker(worker);

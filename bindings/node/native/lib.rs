@@ -11,8 +11,8 @@ use leasehold_native::message::Status;
 use leasehold_native::operation::{self, Operation};
 use leasehold_native::worker::Worker;
 use leasehold_native::{
-    call, client, db, election, idempotent, job, kept, lease, log, mistakes, parse, password, schedule,
-    scope, sql, teardown,
+    call, client, db, election, idempotent, job, kept, lease, log, lookup, mistakes, parse, password,
+    schedule, scope, sql, teardown,
 };
 use napi::bindgen_prelude::{BufferSlice, Either, Function};
 use napi::threadsafe_function::ThreadsafeFunctionCallMode;
@@ -45,6 +45,7 @@ const OPERATIONS: &[(&str, Operation)] = &[
     ("releaseAfterWork", lease::release_after_work),
     ("discard", lease::discard),
     ("beginJob", job::begin),
+    ("beginJobIn", job::begin_in),
     ("beginJobAfter", job::begin_after),
     ("setFailureReason", job::set_failure_reason),
     ("endJob", job::end),
@@ -80,8 +81,8 @@ const OPERATIONS: &[(&str, Operation)] = &[
     ("endTransaction", db::end),
     ("databaseSql", db::sql),
     ("beginIdempotentIn", idempotent::begin_in),
-    ("continueLookup", idempotent::continue_lookup),
-    ("endLookup", idempotent::end_lookup),
+    ("continueLookup", lookup::go_on),
+    ("endLookup", lookup::end),
     ("newLookupTransaction", db::new_lookup),
     ("newForget", db::new_forget),
     ("setSchema", db::set_schema),

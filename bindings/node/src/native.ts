@@ -32,6 +32,7 @@ export type Operation =
   | "releaseAfterWork"
   | "discard"
   | "beginJob"
+  | "beginJobIn"
   | "beginJobAfter"
   | "setFailureReason"
   | "endJob"

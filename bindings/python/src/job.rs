@@ -4,10 +4,12 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use leasehold::bindings::job::{Description, Options, Previous, Run, Skipped, Value};
+use leasehold::bindings::job::{
+    Description, Lookup, Lookups, Options, Previous, Progress, Run, Skipped, Value,
+};
 use leasehold::bindings::{db, leases};
 use leasehold::jobs::Ending;
-use leasehold::{Lost, LostReason};
+use leasehold::{Lost, LostReason, Skip};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDict, PyInt};
@@ -91,10 +93,18 @@ impl Job {
         let connection = self.client.get().connection(py);
         let description = self.description.clone();
         Call::new(async move {
-            Ok(match description.begin(connection.client().await?).await? {
-                ControlFlow::Continue(run) => Begun::Run(JobRun::new(description.name().to_owned(), run)),
-                ControlFlow::Break(skip) => Begun::Skipped(skip.into()),
-            })
+            Ok(Begun::new(&description, description.begin(connection.client().await?).await?))
+        })
+    }
+
+    /// Like `begin`, for a job with `db`. The result may also be a `JobLookup`, and so may that of a later `begin_after`.
+    fn begin_in(&self, py: Python<'_>, is_joined: bool) -> Call {
+        let connection = self.client.get().connection(py);
+        let description = self.description.clone();
+        let lookups = Lookups::new(is_joined);
+        drive(lookups.clone(), async move {
+            let begun = description.begin_in(connection.client().await?, lookups).await?;
+            Ok(Some(Begun::new(&description, begun)))
         })
     }
 
@@ -104,12 +114,9 @@ impl Job {
         let previous = run.previous.take(py).ok().flatten().filter(Previous::has_next)?;
         let connection = self.client.get().connection(py);
         let description = self.description.clone();
-        Some(Call::new(async move {
+        Some(drive(previous.lookups(), async move {
             let begun = description.begin_after(connection.client().await?, &previous).await;
-            Ok(begun.map(|begun| match begun {
-                ControlFlow::Continue(run) => Begun::Run(JobRun::new(description.name().to_owned(), run)),
-                ControlFlow::Break(skip) => Begun::Skipped(skip.into()),
-            }))
+            Ok(begun.map(|begun| Begun::new(&description, begun)))
         }))
     }
 
@@ -120,9 +127,37 @@ impl Job {
     }
 }
 
+/// The result of a call that begins a run.
+type Beginning = leasehold::Result<Option<Begun>>;
+
+/// Returns the call for a future that begins a run. Its result may also be a lookup.
+pub(crate) fn drive(lookups: Lookups, begin: impl Future<Output = Beginning> + Send + 'static) -> Call {
+    Call::new(async move { Begun::of_progress(lookups.drive(begin).await) })
+}
+
 pub(crate) enum Begun {
     Run(JobRun),
     Skipped(Skipped),
+    Lookup(JobLookup),
+}
+
+impl Begun {
+    fn new(description: &Description, begun: ControlFlow<Skip, Run>) -> Self {
+        match begun {
+            ControlFlow::Continue(run) => Self::Run(JobRun::new(description.name().to_owned(), run)),
+            ControlFlow::Break(skip) => Self::Skipped(skip.into()),
+        }
+    }
+
+    fn of_progress(progress: Progress<Beginning>) -> Beginning {
+        match progress {
+            Progress::Ready(begun) => begun,
+            Progress::Lookup(lookup) => {
+                let connection_wait = lookup.connection_wait().as_secs_f64();
+                Ok(Some(Self::Lookup(JobLookup { connection_wait, begin: Owned::new(lookup) })))
+            }
+        }
+    }
 }
 
 impl ToPython for Begun {
@@ -130,10 +165,37 @@ impl ToPython for Begun {
         let seconds = |time: Option<Duration>| time.map(|time| time.as_secs_f64());
         match self {
             Self::Run(run) => Ok(Py::new(py, run)?.into_any()),
+            Self::Lookup(lookup) => Ok(Py::new(py, lookup)?.into_any()),
             Self::Skipped(Skipped { reason, busy, by, note, left, age }) => {
                 info(py, "Skipped", (reason, busy.to_python(py)?, by, note, seconds(left), seconds(age)))
             }
         }
+    }
+}
+
+/// A job with `db` that must read its row before it goes on. It holds no lease.
+#[pyclass(frozen, module = "leasehold._native")]
+#[derive(Debug)]
+pub(crate) struct JobLookup {
+    /// For how many seconds the read may wait for a connection of a pool.
+    #[pyo3(get)]
+    connection_wait: f64,
+    begin: Owned<Lookup<Beginning>>,
+}
+
+#[pymethods]
+impl JobLookup {
+    /// Prepares the read, whose only phase is `look`.
+    fn transaction(&self, py: Python<'_>, dialect: &str, placeholders: &str) -> PyResult<Transaction> {
+        Transaction::without_work(py, dialect, placeholders, |dialect, placeholders| {
+            self.begin.read(py, |lookup| db::Transaction::of_job_lookup(lookup, dialect, placeholders))?
+        })
+    }
+
+    /// Goes on after the read. The result is like that of the call that gave this.
+    fn go_on(&self, py: Python<'_>) -> Call {
+        let lookup = self.begin.take(py).and_then(|lookup| lookup.ok_or(Lost::new(LostReason::Released)));
+        Call::new(async move { Begun::of_progress(lookup?.go_on().await) })
     }
 }
 

@@ -49,6 +49,7 @@ fn native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<idempotent::IdempotentRun>()?;
     module.add_class::<idempotent::Lookup>()?;
     module.add_class::<job::Job>()?;
+    module.add_class::<job::JobLookup>()?;
     module.add_class::<job::JobRun>()?;
     module.add_class::<kept::Block>()?;
     module.add_class::<kept::KeptLocks>()?;

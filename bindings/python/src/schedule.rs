@@ -7,7 +7,7 @@ use pyo3::prelude::*;
 
 use crate::call::Call;
 use crate::convert::{ToPython, optional_duration};
-use crate::job::{Begun, Job, JobRun};
+use crate::job::{Begun, Job, JobRun, drive};
 use crate::process::Owned;
 
 #[pyclass(frozen, module = "leasehold._native")]
@@ -27,17 +27,19 @@ impl ToPython for Schedule {
 impl Schedule {
     /// The result is the job's `Schedule`.
     #[staticmethod]
-    #[pyo3(signature = (job, catch_up, stop_grace=None))]
+    #[pyo3(signature = (job, catch_up, stop_grace=None, *, reads_rows=false))]
     fn of(
         py: Python<'_>,
         job: &Job,
         catch_up: Option<&Bound<'_, PyAny>>,
         stop_grace: Option<&Bound<'_, PyAny>>,
+        reads_rows: bool,
     ) -> PyResult<Call> {
         let options = Options {
             catch_up: optional_duration(catch_up)?,
             stop_grace: optional_duration(stop_grace)?,
             spring_cron: None,
+            reads_rows,
         };
         let connection = job.client.get().connection(py);
         let description = job.description.clone();
@@ -48,11 +50,16 @@ impl Schedule {
         }))
     }
 
-    /// The result is a `JobRun` that has begun, or `None` after `stop` and once the client is closed.
+    /// The result is a `JobRun` that has begun, or `None` after `stop` and once the client is closed. With `reads_rows`, it may
+    /// also be a `JobLookup`.
     fn next_run(&self, py: Python<'_>) -> Call {
         let schedule = self.schedule.read(py, Arc::clone);
         let name = self.name.clone();
-        Call::new(async move { Ok(schedule?.next_run().await.map(|run| Begun::Run(JobRun::new(name, run)))) })
+        let lookups = schedule.as_ref().map(|schedule| schedule.lookups()).unwrap_or_default();
+        drive(
+            lookups,
+            async move { Ok(schedule?.next_run().await.map(|run| Begun::Run(JobRun::new(name, run)))) },
+        )
     }
 
     fn stop(&self, py: Python<'_>) {

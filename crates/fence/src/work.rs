@@ -11,6 +11,7 @@ mod lookup;
 mod sweep;
 mod tables;
 
+mod contention;
 mod transaction;
 
 mod plan;
@@ -33,6 +34,7 @@ mod tokens;
 
 mod database;
 
+pub use self::contention::Contention;
 pub use self::database::{Database, Dialect, Failure, Reply, Statement, StatementKind};
 pub use self::done::{Row, RowKey, Verdict};
 pub use self::effects::{Control, Effects, InnerTransaction, SavepointUse};

@@ -13,6 +13,7 @@
 // Layers, from top to bottom. A module imports only from those below it.
 mod run_in;
 
+mod job_lookup;
 pub(crate) mod lookup;
 mod place;
 

@@ -16,8 +16,8 @@ pub(crate) use ops::{
 pub use ops::{eviction_warning, forget};
 pub(crate) use persist::persist;
 pub(crate) use slot::{
-    FixedSlot, Relation, SlotMarker, Stamp, Task, Work, is_backfill, is_from_start, is_start_of, remembered,
-    row_of,
+    FixedSlot, Relation, SlotMarker, Stamp, Task, Work, is_backfill, is_from_start, is_row_forever,
+    is_start_of, remembered, row_of, set_remembered,
 };
 pub use slot::{PeriodSlot, is_alias, token_of};
 pub use spec::OnceSpec;

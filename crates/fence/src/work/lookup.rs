@@ -1,5 +1,6 @@
-//! Reads or expires the row of an idempotent call without claiming it, and tests that a table can be read.
+//! Reads or expires the row of a call or a job without claiming it, and tests that a table can be read.
 
+use super::contention::{self, Contention};
 use super::database::{Database, Dialect, StatementKind};
 use super::done::{Row, RowKey};
 use super::failure::{Cause, Fault, Stop};
@@ -64,6 +65,24 @@ impl RowAccess {
         self.is_clean = is_reset && is_harmless(&fault);
         let is_contended = matches!(fault.cause(), Some(Cause::Blocked | Cause::Conflict));
         if is_contended && !self.is_joined { Ok(None) } else { Err(fault.into_stop()) }
+    }
+
+    /// Returns whether a transaction is working on the row, without waiting for that to end.
+    ///
+    /// # Errors
+    ///
+    /// If the table cannot be used.
+    pub async fn contention<D: Database>(&mut self, database: &mut D) -> Result<Contention, Stop<D::Error>> {
+        let session = &mut Session { database, placeholders: self.placeholders };
+        self.is_clean = false;
+        let found = contention::of_row(session, &self.key, self.is_joined).await;
+        self.is_clean = found.as_ref().err().is_none_or(is_harmless);
+        found.map_err(Fault::into_stop)
+    }
+
+    /// Makes it reach the row that has the same name, and this slot.
+    pub fn move_to(&mut self, slot: String) {
+        self.key.slot = slot;
     }
 
     /// Lets the row expire now, and returns whether its work was done.

@@ -1,6 +1,7 @@
 //! What one transaction of `db` does on the real databases, beside others and with work that misbehaves.
 
 mod call;
+mod contention;
 mod endings;
 mod idle;
 mod neighbours;
@@ -32,6 +33,8 @@ async fn check_any_database(place: &Place, keys: &mut Keys) {
     verifying::work_is_verified_until_it_is_undone(place, keys).await;
     verifying::replay_of_uncommitted_work_is_undone_with_it(place, keys).await;
     verifying::lost_lease_stops_the_commit(place, keys).await;
+    contention::claim_is_seen_until_its_transaction_ends(place, keys).await;
+    contention::callers_transaction_stays_usable_and_blocks_no_claim(place, keys).await;
     for table in [OwnTable::Done, OwnTable::Fence] {
         probe(&mut Db::connect(place).await, table).await.unwrap();
     }

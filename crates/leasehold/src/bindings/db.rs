@@ -34,6 +34,7 @@ use crate::db::guard::{self, Guard, Start};
 use crate::db::lookup;
 use crate::jobs::idempotent::stored::{Replay, Request, Value};
 use crate::jobs::idempotent::{Fingerprint, Idempotent};
+use crate::jobs::run::row_questions::{RowQuery, RowState};
 use crate::lease::Lease;
 use crate::mistakes::CommitVeto;
 use crate::primitives::kept::Kept;
@@ -68,7 +69,8 @@ pub enum Phase {
     Probe(OwnTable),
     /// The only phase of a [sweep](Transaction::sweep).
     Sweep,
-    /// The only phase of a [lookup](Transaction::of_lookup). It begins no transaction.
+    /// The only phase of the lookup of a [call](Transaction::of_lookup) or a [job](Transaction::of_job_lookup). It yields only
+    /// queries, changes and waits.
     Look,
     /// The only phase of a [`forget`](Transaction::forget).
     Forget,
@@ -237,6 +239,7 @@ enum Subject {
     Work(Box<Guard>),
     Sweep(Placeholders),
     Lookup { access: RowAccess, found: Arc<OnceLock<Option<Row>>> },
+    JobLookup { access: RowAccess, query: RowQuery, found: Arc<OnceLock<RowState>> },
     Forget { access: RowAccess, call: Box<Idempotent> },
 }
 
@@ -325,6 +328,21 @@ impl Transaction {
     ) -> Result<Self> {
         let access = lookup.lookup.access(placeholders)?;
         Ok(Self::new(dialect, Subject::Lookup { access, found: lookup.found.clone() }, Arc::default()))
+    }
+
+    /// For reading the row of a job that has no lease yet.
+    pub fn of_job_lookup<T>(
+        lookup: &job::Lookup<T>,
+        dialect: Dialect,
+        placeholders: Placeholders,
+    ) -> Result<Self> {
+        let query = lookup.query().clone();
+        let access = query.access(placeholders)?;
+        Ok(Self::new(
+            dialect,
+            Subject::JobLookup { access, query, found: lookup.found.clone() },
+            Arc::default(),
+        ))
     }
 
     /// For letting the row of a call expire, and removing its marker. It `is_joined` if the connection has an open transaction.
@@ -425,7 +443,9 @@ impl Transaction {
             Subject::Work(guard) => guard.is_clean(),
             // A sweep ends with a commit or a rollback.
             Subject::Sweep(_) => !self.0.relay.has_last_failed(),
-            Subject::Lookup { access, found: _ } | Subject::Forget { access, call: _ } => access.is_clean(),
+            Subject::Lookup { access, .. }
+            | Subject::JobLookup { access, .. }
+            | Subject::Forget { access, .. } => access.is_clean(),
         }
     }
 
@@ -473,10 +493,17 @@ async fn run(
             drop(found.set(row.map(|row| Row { schema: mapped.or(row.schema), ..row })));
             Ok(Step::Ended(None))
         }
+        (Subject::JobLookup { access, query, found }, Phase::Look) => {
+            drop(found.set(query.read(access, relay, mapped.as_ref()).await?));
+            Ok(Step::Ended(None))
+        }
         (Subject::Forget { access, call }, Phase::Forget) => {
             lookup::forget(call, access, relay).await.map(Step::Forgot)
         }
-        (Subject::Sweep(_) | Subject::Lookup { .. } | Subject::Forget { .. }, _) => Err(wrong_phase()),
+        (
+            Subject::Sweep(_) | Subject::Lookup { .. } | Subject::JobLookup { .. } | Subject::Forget { .. },
+            _,
+        ) => Err(wrong_phase()),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Jobs whose work the caller runs itself between a begin and a finish.
 
+mod lookup;
 mod options;
 
 use std::ops::ControlFlow;
@@ -8,6 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use leasehold_core::{Result, Token};
 
+pub use self::lookup::{Lookup, Lookups, Progress};
 pub use self::options::{Options, Value, name_weekdays};
 use super::leases;
 use super::lock::configure;
@@ -81,8 +83,14 @@ impl Description {
         Ok(Box::pin(self.job(client).begin()).await?.map_continue(Run))
     }
 
+    /// Like [`begin`](Self::begin), for a job with `db`. Await it through [`Lookups::drive`].
+    pub async fn begin_in(&self, client: &Leasehold, lookups: Lookups) -> Result<ControlFlow<Skip, Run>> {
+        let job = Job { uses_db: true, questions: lookups.0, ..self.job(client) };
+        Ok(Box::pin(job.begin()).await?.map_continue(Run))
+    }
+
     /// Stands by for the attempt that follows a finished run of this caller, and begins it. A skip means that another host
-    /// has then succeeded. `None` means that the outcome of that run stands.
+    /// has then succeeded. `None` means that the outcome of that run stands. Await it through [`Previous::lookups`].
     pub async fn begin_after(
         &self,
         client: &Leasehold,
@@ -113,6 +121,11 @@ impl Previous {
     /// Returns whether the run is finished, has failed or lost its lease, and another attempt is left. It makes no request.
     pub fn has_next(&self) -> bool {
         matches!(self.0.follow_up(), FollowUp::Retry { .. })
+    }
+
+    /// Returns the lookups with which it has begun.
+    pub fn lookups(&self) -> Lookups {
+        Lookups(self.0.spec().questions())
     }
 }
 

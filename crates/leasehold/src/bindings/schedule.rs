@@ -5,7 +5,7 @@ use std::time::Duration;
 use leasehold_core::Result;
 use tokio::sync::Mutex;
 
-use super::job::{Description, Run};
+use super::job::{Description, Lookups, Run};
 use crate::client::Leasehold;
 use crate::jobs::job::stop::StopHandle;
 use crate::jobs::schedule::Firings;
@@ -21,6 +21,8 @@ pub struct Options {
     pub stop_grace: Option<Duration>,
     /// When the job fires, in Spring's dialect and the job's zone. It is also the period, unless the job has one.
     pub spring_cron: Option<String>,
+    /// Whether the job has `db`, and the caller reads its row. See [`Schedule::lookups`].
+    pub reads_rows: bool,
 }
 
 /// The scheduling loop of one job.
@@ -30,6 +32,7 @@ pub struct Schedule {
     runs: Mutex<Runs>,
     firings: Firings,
     stop: StopHandle,
+    lookups: Lookups,
 }
 
 impl Schedule {
@@ -38,13 +41,26 @@ impl Schedule {
         let stop = StopHandle::new();
         let mut job = job.job(client).catch_up(options.catch_up.unwrap_or_default()).stopped_by(&stop);
         job.stop_grace = options.stop_grace;
+        let lookups = if options.reads_rows { Lookups::new(false) } else { Lookups::default() };
+        job.questions.clone_from(&lookups.0);
         let firings;
         if let Some(expression) = &options.spring_cron {
             (job, firings) = job.with_spring_schedule(expression)?;
         } else {
             firings = job.firings()?;
         }
-        Ok(Self { client: client.clone(), runs: Mutex::new(job.runs(firings.clone())?), firings, stop })
+        Ok(Self {
+            client: client.clone(),
+            runs: Mutex::new(job.runs(firings.clone())?),
+            firings,
+            stop,
+            lookups,
+        })
+    }
+
+    /// Returns the lookups through which [`next_run`](Self::next_run) must be awaited, if the caller reads rows.
+    pub fn lookups(&self) -> Lookups {
+        self.lookups.clone()
     }
 
     /// Fails if the store refuses the client, as for a wrong password. An outage is no failure. Call it before the first run.

@@ -11,6 +11,7 @@ use crate::client::Leasehold;
 use crate::jobs::idempotent::lock_name;
 use crate::jobs::idempotent::stored::{Replay, Request, Stored, Value};
 use crate::jobs::outcome::{Committed, Remembered};
+use crate::jobs::run::row_lookup::is_forever;
 use crate::jobs::run::running::SharedCommit;
 use crate::jobs::run::spec::{RunSpec, Runner};
 use crate::lease::{Lease, check_all};
@@ -107,15 +108,14 @@ impl Holder {
         Replay::of_text(spec.name().as_str(), Some(&row.result), request).map(Some)
     }
 
-    /// Describes the work of an earlier run, and logs that it has lost its marker.
+    /// Describes the work of an earlier run, and logs if it has no marker.
     pub(super) fn recover(&self, key: &RowKey, row: Row) -> Committed {
         let Row { slot, run, result, left, schema: _ } = row;
         let name = self.lease().name();
-        if self.request().is_some() {
-            let has_marker = self.run.as_ref().is_some_and(|own| own.spec.overruled_row().is_some());
-            if !has_marker {
-                tracing::info!(target: "leasehold::db", %name, "the result was found in the database");
-            }
+        if self.run.as_ref().is_some_and(|own| own.spec.overruled_row().is_some()) {
+            tracing::debug!(target: "leasehold::db", %name, "the claim has found a row, as a marker had suggested");
+        } else if self.request().is_some() || is_forever(left) {
+            tracing::info!(target: "leasehold::db", %name, "the result was found in the database");
         } else {
             tracing::warn!(
                 target: "leasehold::db",
@@ -126,10 +126,7 @@ impl Holder {
                 quoted(&slot)
             );
         }
-        let fields: serde_json::Value = serde_json::from_str(&result).unwrap_or_default();
-        let is_marker = self.request().is_none() && fields["idempotent"].is_null();
-        let remembered =
-            if is_marker { fields["remembered"].as_str().map(str::to_owned) } else { Some(result) };
+        let remembered = if self.request().is_some() { Some(result) } else { remembered_by_job(result) };
         Committed { row: Some(run), remembered: remembered.map(Remembered), recovered_for: Some(left) }
     }
 
@@ -145,6 +142,16 @@ impl Holder {
     async fn was_forgotten(&self, name: &LockName, row: &Row) -> Result<bool> {
         let Some(Run { client, .. }) = &self.run else { return Ok(false) };
         markers::is_forgotten(client, name, &row.run).await
+    }
+}
+
+/// Returns the text that a job finds remembered in a row's result. A call with the same key may have written that.
+pub(super) fn remembered_by_job(result: String) -> Option<String> {
+    let fields: serde_json::Value = serde_json::from_str(&result).unwrap_or_default();
+    if fields["idempotent"].is_null() {
+        fields["remembered"].as_str().map(str::to_owned)
+    } else {
+        Some(result)
     }
 }
 

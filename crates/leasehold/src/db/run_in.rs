@@ -24,6 +24,7 @@ use crate::jobs::job::handle::{Job, JobOutcome};
 use crate::jobs::job::work::Perform;
 use crate::jobs::outcome::{Ending, Skip};
 use crate::jobs::run::job_run::JobRun;
+use crate::jobs::run::row_questions::{Question, Questions};
 use crate::lease::Lease;
 use crate::lease::set::LeaseSet;
 use crate::primitives::kept::Purpose;
@@ -209,6 +210,9 @@ impl Job {
     /// Like [`run_retrying`](Self::run_retrying), but does the work in a transaction of `db`, behind a fence. With a period or
     /// a key, the work commits once for that, through any crash. See [`db`](crate::db).
     ///
+    /// The row in `db` decides whether the work is done, so a repeat reads it. Work that a restore has lost runs again, and
+    /// tenants that have their own tables each get their run. They take turns, because they share the job's lock.
+    ///
     /// # Errors
     ///
     /// - The errors of [`run`](Self::run). After a lost lease, the work is rolled back. After a commit, there is no error.
@@ -216,6 +220,8 @@ impl Job {
     /// - An error with [`Code::STALE_TOKEN`](crate::Code::STALE_TOKEN) if a later holder has passed the fence.
     /// - An error with [`Code::DATABASE`](crate::Code::DATABASE) if a table or a grant is missing, or the job is marked
     ///   [at its start](Self::after).
+    /// - The same if the work is not done in `db`, and a run for another database holds the lock for two TTLs or has left a
+    ///   cooldown. A [wait](Self::wait) or a [standby](Self::standby) comes before that limit.
     ///
     /// # Cancel safety
     ///
@@ -225,7 +231,7 @@ impl Job {
         db: &mut D,
         work: impl AsyncFnOnce(&JobRun, &mut D) -> Result<T, E> + Clone,
     ) -> Result<JobOutcome<T, E>> {
-        let job = Self { uses_db: true, ..self.clone() };
+        let job = self.in_database(db);
         job.perform_retrying(InDatabase { database: db, work }).await
     }
 
@@ -243,8 +249,13 @@ impl Job {
         db: &mut D,
         work: impl AsyncFnOnce(&JobRun, &mut D) -> Result<T, E> + Clone,
     ) -> Result<()> {
-        let job = Self { uses_db: true, ..self.clone() };
+        let job = self.in_database(db);
         job.perform_scheduled(InDatabase { database: db, work }).await
+    }
+
+    fn in_database(&self, database: &impl Database) -> Self {
+        let questions = Questions::new(Place::of(database).is_joined);
+        Self { uses_db: true, questions: Some(questions), ..self.clone() }
     }
 }
 
@@ -262,6 +273,18 @@ where
 {
     async fn perform(&mut self, run: JobRun) -> Result<JobOutcome<T, E>> {
         perform_in(run, self.database, self.work.clone()).await
+    }
+
+    async fn answer(&mut self, question: Question) -> Result<Result<(), E>> {
+        let query = &question.query;
+        let access = query.access(Placeholders::native(self.database.dialect()))?;
+        let mut borrowed =
+            BorrowedForRow { database: &mut *self.database, is_joined: query.is_joined, access };
+        match query.read(&mut borrowed.access, borrowed.database, None).await {
+            Ok(state) => question.answer(state),
+            Err(stop) => return stopped(stop),
+        }
+        Ok(Ok(()))
     }
 }
 

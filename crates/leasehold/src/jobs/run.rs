@@ -20,6 +20,7 @@
 //! | [`record`] | The history and the list of jobs, after a release or a skip. |
 //! | [`lost`] | The record of a run that has lost its lease in an outage. |
 //! | [`saved`] | A started run that another process finishes. |
+//! | [`skip_review`], [`row_questions`] | Whether a job with `db` accepts a skip, and how it asks its database. |
 //! | [`library`], [`leases`], [`running`], [`job_run`], [`row_lookup`] | The library's own front end. |
 
 pub(crate) mod begin;
@@ -33,8 +34,10 @@ pub(crate) mod lost;
 pub(crate) mod record;
 pub(crate) mod requested;
 pub(crate) mod row_lookup;
+pub(crate) mod row_questions;
 pub(crate) mod running;
 pub(crate) mod saved;
+mod skip_review;
 pub(crate) mod skipped;
 pub(crate) mod spec;
 pub(crate) mod standby;

@@ -42,12 +42,12 @@ pub(crate) async fn write(
     let SlotMarker { marker, slot, replaces } = slot_marker;
     let now = client.clock().wall_micros();
     let is_irrelevant = |other: &Marker| !slot.is_done_by(other, now) && !slot.is_rival(other, now);
-    let is_replaced =
-        |other: &Marker| is_irrelevant(other) || (replaces.is_some() && row_of(other) == *replaces);
+    let is_overruled = |other: &Marker| replaces.is_some() && row_of(other) == *replaces;
+    let is_replaced = |other: &Marker| is_irrelevant(other) || is_overruled(other);
     let mut existing = put(client, marker, is_replaced, &mut retry).await?;
     if existing.as_ref().is_some_and(|other| slot.is_rival(other, now)) {
         let beside = Marker { key: beside_key(marker), ..marker.clone() };
-        existing = put(client, &beside, |_| false, &mut retry).await?;
+        existing = put(client, &beside, is_overruled, &mut retry).await?;
     }
     Ok(existing.map_or(Written::Made, Written::Already))
 }

@@ -152,13 +152,18 @@ pub(crate) fn remembered(marker: &Marker) -> Option<String> {
     MarkerText::parse(&marker.text).remembered
 }
 
+/// Replaces that result in a marker that was read.
+pub(crate) fn set_remembered(marker: &mut Marker, remembered: Option<String>) {
+    marker.text = MarkerText { remembered, ..MarkerText::parse(&marker.text) }.to_json();
+}
+
 /// Returns the `run` of the work's row in the user's database.
 pub(crate) fn row_of(marker: &Marker) -> Option<String> {
     MarkerText::parse(&marker.text).row
 }
 
 /// Whether the marker's row is kept for ever.
-pub(super) fn is_row_forever(marker: &Marker) -> bool {
+pub(crate) fn is_row_forever(marker: &Marker) -> bool {
     MarkerText::parse(&marker.text).row_forever
 }
 

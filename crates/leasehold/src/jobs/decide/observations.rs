@@ -33,7 +33,7 @@ pub(crate) struct Observations {
     pub(crate) is_requested: bool,
     /// Whether that request is one of `leasehold trigger`, which no later firing ends.
     pub(crate) is_triggered: bool,
-    /// Whether its scheduler has broken off the wait for its next look.
+    /// Whether it makes its next look at once, as after its scheduler has broken off the wait for it.
     pub(crate) was_interrupted: bool,
     /// The attempt that the same caller has made before. It counts even if the store has missed its ending.
     pub(crate) previous: Option<PreviousAttempt>,
@@ -129,7 +129,13 @@ impl MarkerReads {
     /// Returns the marker that says that the slot is done, even if it has expired since it was seen.
     pub(crate) fn done(&self, now: BootTime) -> Option<Marker> {
         let (marker, at) = self.seen.clone().filter(|_| !fault!("once_ignores_marker"))?;
-        Some(Marker { age: marker.age + now.since(at), ..marker })
+        let passed = now.since(at);
+        Some(Marker { age: marker.age + passed, lasting: marker.lasting.saturating_sub(passed), ..marker })
+    }
+
+    /// Forgets the marker that it has seen, because that does not count for this run.
+    pub(crate) fn discard(&mut self) {
+        self.seen = None;
     }
 }
 

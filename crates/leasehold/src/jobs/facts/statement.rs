@@ -26,6 +26,9 @@ pub(crate) struct RunningWork {
     /// Set if the job stores attempts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) count: Option<Count>,
+    /// Whether its work claims a row in the user's database.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) db: bool,
     /// The id of the run's owner, from the marker.
     #[serde(skip)]
     pub(crate) by: String,

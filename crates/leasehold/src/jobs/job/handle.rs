@@ -15,6 +15,7 @@ use crate::config::{LockSettings, OnFail, OnceAfter, Wait};
 use crate::jobs::forget::forget_run;
 use crate::jobs::outcome::{Ending, Skip};
 use crate::jobs::run::job_run::JobRun;
+use crate::jobs::run::row_questions::Questions;
 use crate::jobs::run::started::{FollowUp, Started};
 use crate::jobs::settings::JobOptions;
 use crate::markers::OnceSpec;
@@ -45,6 +46,8 @@ pub struct Job {
     /// Why its key is refused, unless it `is_verbatim`.
     pub(crate) key_refusal: Option<Box<ConfigError>>,
     pub(crate) is_verbatim: bool,
+    /// Set if its caller reads its row whenever a run asks for that.
+    pub(crate) questions: Option<Arc<Questions>>,
     /// How late its schedule may start a firing.
     pub(crate) catch_up: Duration,
     pub(crate) stop: Option<StopHandle>,
@@ -159,6 +162,7 @@ impl Job {
             uses_db: false,
             key_refusal: None,
             is_verbatim: false,
+            questions: None,
             catch_up: Duration::ZERO,
             stop: None,
             stop_grace: None,

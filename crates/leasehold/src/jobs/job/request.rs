@@ -103,7 +103,8 @@ impl Job {
             (spec, lock) = self.within(&outer, spec)?;
             borrowed = Some(Box::pin(outer.borrow(&self.client, &self.name)).await?);
         }
-        begin(&self.client, Requested::new(spec), &lock, borrowed, self.stopper()).await
+        let run = Requested::new(spec.with_questions(self.questions.as_ref()));
+        begin(&self.client, run, &lock, borrowed, self.stopper()).await
     }
 
     /// Refuses a key that would make different work count as one, and warns of numbered weekdays.

@@ -6,10 +6,16 @@ use leasehold_core::Result;
 
 use super::handle::{Job, JobOutcome};
 use crate::jobs::run::job_run::JobRun;
+use crate::jobs::run::row_questions::Question;
 
 /// Does the work of each run that has begun, and finishes that run.
 pub(crate) trait Perform<T, E> {
     async fn perform(&mut self, run: JobRun) -> Result<JobOutcome<T, E>>;
+
+    /// Reads the row that a run asks about. The inner `Err` is the driver's. Work without `db` gets no question.
+    fn answer(&mut self, _question: Question) -> impl Future<Output = Result<Result<(), E>>> {
+        async { Ok(Ok(())) }
+    }
 }
 
 /// Work without `db`. Each run calls a clone of it.
@@ -61,7 +67,13 @@ impl Job {
         &self,
         mut work: impl Perform<T, E>,
     ) -> Result<JobOutcome<T, E>> {
-        let mut begun = Box::pin(self.begin()).await?;
+        let mut failed_read = None;
+        let begun =
+            self.answering(&mut work, Box::pin(self.begin()), |failed| failed_read = Some(failed)).await;
+        if let Some(failed) = failed_read {
+            return failed.map(|error| JobOutcome::Ran(Err(error)));
+        }
+        let mut begun = begun?;
         loop {
             let run = match begun {
                 ControlFlow::Continue(run) => run,
@@ -69,9 +81,31 @@ impl Job {
             };
             let started = run.started();
             let outcome = work.perform(run).await;
-            match Box::pin(self.begin_after(&started)).await {
+            // After a failed read, it logs that the job cannot be retried.
+            match self.answering(&mut work, Box::pin(self.begin_after(&started)), drop).await {
                 Some(next) => begun = next,
                 None => return outcome,
+            }
+        }
+    }
+
+    /// Awaits the `begin` of a run, and has `work` answer its questions. `on_failure` gets the error of each read that fails.
+    pub(crate) async fn answering<F: Future + Unpin, T, E>(
+        &self,
+        work: &mut impl Perform<T, E>,
+        mut begin: F,
+        mut on_failure: impl FnMut(Result<E>),
+    ) -> F::Output {
+        let Some(questions) = &self.questions else { return begin.await };
+        loop {
+            let question = match questions.next(&mut begin).await {
+                ControlFlow::Continue(question) => question,
+                ControlFlow::Break(begun) => return begun,
+            };
+            match Box::pin(work.answer(question)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => on_failure(Ok(error)),
+                Err(error) => on_failure(Err(error)),
             }
         }
     }

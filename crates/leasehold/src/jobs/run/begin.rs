@@ -203,7 +203,8 @@ impl<C: Claimant> Driver<'_, C> {
         if options.is_probe {
             return None;
         }
-        let waited = options.waited.saturating_add(self.client.clock().now().since(self.waits_since));
+        let earlier = options.waited.saturating_add(self.conditions.waited);
+        let waited = earlier.saturating_add(self.client.clock().now().since(self.waits_since));
         match spec.settings.wait? {
             Wait::For(wait) => Some(Wait::For(wait.saturating_sub(waited))),
             Wait::Forever => Some(Wait::Forever),

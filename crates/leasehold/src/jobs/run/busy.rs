@@ -183,7 +183,7 @@ impl Inquiry {
 }
 
 /// Returns whether the holder was a process of this host that no longer exists.
-fn is_dead(holder: &Holder, client: &Leasehold) -> bool {
+pub(super) fn is_dead(holder: &Holder, client: &Leasehold) -> bool {
     let own = client.owner();
     // Without the right to see another user's processes, or on a system that shows none, nothing is known.
     let is_visible = holder.host == own.host

@@ -119,6 +119,8 @@ pub enum AfterFailedWatch {
 pub struct Conditions {
     /// When its standby began.
     pub since: BootTime,
+    /// How much of its wait has passed, if it begins again.
+    pub waited: Duration,
     /// The TTL of its lock.
     pub ttl: Duration,
     /// Whether its claim may wait in the lock's queue although the job has no wait, as a leader's does.
@@ -133,7 +135,14 @@ impl Conditions {
     /// Returns the conditions of a request that waits as its job says, and has a claim of its own.
     #[must_use]
     pub fn new(since: BootTime, ttl: Duration) -> Self {
-        Self { since, ttl, always_queues: false, may_stay: true, sharing: Sharing::Own }
+        Self {
+            since,
+            waited: Duration::ZERO,
+            ttl,
+            always_queues: false,
+            may_stay: true,
+            sharing: Sharing::Own,
+        }
     }
 }
 

@@ -226,7 +226,7 @@ impl<L: HeldLease> Finishing<'_, L> {
         let spec = run.spec();
         let row = self.committed.and_then(|committed| committed.row.as_ref());
         if row.is_some() && row == spec.overruled_row().as_ref() {
-            // The call has replayed the very row that the marker names. Writing it again could undo a `forget` since then.
+            // The run has found the very row that the marker names. Writing it again could undo a `forget` since then.
             return Ok(None);
         }
         let Some(marker) = self.slot_marker(self.end.remembered.clone())? else { return Ok(None) };

@@ -13,6 +13,7 @@ use super::job_run::JobRun;
 use super::leases::{self, EndingLeases};
 use super::requested::Requested;
 use super::running::{Running, warn, write_record};
+use super::skip_review::SkipReview;
 use super::skipped::{Cause, Skipped};
 use super::spec::{RunSpec, Runner};
 use super::writes::marker_error;
@@ -29,7 +30,7 @@ use crate::primitives::mutex::Lock;
 /// Begins a run under `lock`. `borrowed` is the lease of an enclosing run, and `stop` limits the writes of the ending.
 pub(crate) async fn begin(
     client: &Leasehold,
-    run: Requested,
+    mut run: Requested,
     lock: &Lock,
     borrowed: Option<Lease>,
     stop: CancellationToken,
@@ -39,9 +40,20 @@ pub(crate) async fn begin(
     if spec.settings.standby().is_some() && !spec.is_scheduled() {
         warn_of_own_file(client, spec.name());
     }
-    let conditions = Conditions::new(since, lock.options(true)?.ttl);
+    let mut conditions = Conditions::new(since, lock.options(true)?.ttl);
     let claimant = LockClaimant { client, spec: &spec, lock, borrowed: borrowed.as_ref() };
-    let begun = Box::pin(run.begin(client, &claimant, conditions)).await;
+    let mut review = SkipReview::new(conditions.ttl, since);
+    let begun = loop {
+        let (mut skipped, mut cause) = match Box::pin(run.begin(client, &claimant, conditions)).await {
+            Begun::Skipped(skipped, cause) => (skipped, cause),
+            started @ Begun::Started(..) => break started,
+        };
+        if !Box::pin(review.begins_again(client, &mut skipped.standby, &mut cause)).await? {
+            break Begun::Skipped(skipped, cause);
+        }
+        conditions.waited = client.clock().now().since(since);
+        run = skipped.again();
+    };
     let waited = client.clock().now().since(since);
     // A client that closes when it is idle stays open for the record of a skip too.
     let open = client.client.runs.clone();

@@ -47,7 +47,7 @@ impl<S> Cause<S> {
 /// A run that has not started. Its front end reports that, and writes its record.
 #[derive(Debug)]
 pub struct Skipped {
-    standby: Box<Standby>,
+    pub(super) standby: Box<Standby>,
     inquiry: Inquiry,
 }
 

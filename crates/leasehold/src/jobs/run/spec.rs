@@ -8,6 +8,7 @@ use leasehold_core::{Error, LockName, MAX_DURATION, Marker, Owner, Result, Token
 use serde_json::{Value, json};
 
 use super::row_lookup::{FOREVER, LookupOptions, RowLookup, is_forever};
+use super::row_questions::{Questions, RowCheck};
 use crate::client::Leasehold;
 use crate::config::enclosing::{self, Enclosing};
 use crate::config::{OnceAfter, Variables};
@@ -83,6 +84,8 @@ pub struct RunSpec {
     pub(super) on_retry: Arc<RetryListener>,
     /// Set for an idempotent call with `db`.
     pub(super) row_lookup: Option<Arc<RowLookup>>,
+    /// Set for a job with `db` that can ask about its row.
+    pub(super) row_check: Option<Arc<RowCheck>>,
 }
 
 /// What is special about a job inside an enclosing run.
@@ -122,6 +125,7 @@ impl RunSpec {
             next_firing_at: None,
             on_retry: Arc::new(|error| tracing::debug!(target: "leasehold::job", %error, "retrying")),
             row_lookup: None,
+            row_check: None,
         }
     }
 
@@ -140,6 +144,19 @@ impl RunSpec {
     /// Makes this a try of an idempotent call with `db`, if there is a lookup.
     pub(crate) fn with_row_lookup(self, row_lookup: Option<&Arc<RowLookup>>) -> Self {
         Self { row_lookup: row_lookup.cloned(), ..self }
+    }
+
+    /// Lets a job with `db` ask about its row. A request of `leasehold trigger` succeeds once, in whichever database.
+    pub(crate) fn with_questions(mut self, questions: Option<&Arc<Questions>>) -> Self {
+        if let (Some(questions), Some(slot), None) = (questions, self.slot(), &self.target.trigger) {
+            self.row_check = Some(Arc::new(RowCheck::new(questions.clone(), slot)));
+        }
+        self
+    }
+
+    /// Returns where it asks about its row. Its retries do the same.
+    pub(crate) fn questions(&self) -> Option<Arc<Questions>> {
+        self.row_check.as_ref().map(|check| check.questions.clone())
     }
 
     /// Counts the failed attempts of this host as the caller's own, which does not remember them.
@@ -280,7 +297,10 @@ impl RunSpec {
 
     /// Returns the `run` of the row that is named by a marker which this run has overruled.
     pub(crate) fn overruled_row(&self) -> Option<String> {
-        self.row_lookup.as_ref()?.row()
+        match &self.row_check {
+            Some(check) => check.overruled_row(),
+            None => self.row_lookup.as_ref()?.row(),
+        }
     }
 
     /// Returns the run as it joins the list of jobs at its start, if it does.
@@ -359,7 +379,8 @@ impl RunSpec {
 
     /// Returns what a run says about its work, if it has a slot.
     pub(super) fn running_work(&self, token: Token, count: Option<Count>) -> Option<RunningWork> {
-        Some(RunningWork { token: token.get(), work: self.slot()?.work(), count, by: String::new() })
+        let db = self.row_check.is_some();
+        Some(RunningWork { token: token.get(), work: self.slot()?.work(), count, db, by: String::new() })
     }
 
     pub(super) fn retry_budget<'a>(&'a self, client: &'a Leasehold, time: Duration) -> RetryBudget<'a> {
@@ -389,7 +410,9 @@ impl RunSpec {
     fn keeps_row_forever(&self) -> bool {
         match &self.row_lookup {
             Some(row_lookup) => row_lookup.is_forever,
-            None => self.settings.once.as_ref().is_some_and(|once| once.spec.is_constant() && once.keep.is_none()),
+            None => {
+                self.settings.once.as_ref().is_some_and(|once| once.spec.is_constant() && once.keep.is_none())
+            }
         }
     }
 

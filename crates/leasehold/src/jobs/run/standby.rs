@@ -247,12 +247,19 @@ impl Standby {
         Facts::read(client, &self.spec.target, &self.spec.settings, lock, scope).await
     }
 
-    /// Adds facts to the observations. It first removes a marker that the run overrules.
+    /// Adds facts to the observations. It removes those that the run overrules.
     fn observe(&mut self, client: &Leasehold, facts: &mut Facts) {
         if let Some(row_lookup) = &self.spec.row_lookup {
             facts.marker = facts.marker.take().and_then(|marker| row_lookup.weigh(marker));
         }
+        if let Some(check) = &self.spec.row_check {
+            check.weigh_marker(facts);
+        }
         self.observations.update(facts, &self.spec.settings, client.clock().now());
+        // Afterwards, because the observations must know the newest attempt, whoever has made it.
+        if let Some(check) = &self.spec.row_check {
+            check.weigh_attempts(facts);
+        }
     }
 
     pub(super) fn decide(&self, client: &Leasehold, facts: &Facts) -> Next {
@@ -269,7 +276,12 @@ impl Standby {
 
     /// Returns whether a run that gives up must warn, because nothing else reports that its work is missing.
     pub(crate) fn warns_of(&self, why: GiveUp) -> bool {
-        next::warns_of(why, &self.observations, &self.spec.settings, self.spec.state.role)
+        // Once a marker was another database's, the failure in the list of jobs may be so too.
+        let may_be_others = matches!(why, GiveUp::NoRetryLeft { .. })
+            && self.spec.overruled_row().is_some()
+            && !self.observations.has_failed
+            && !self.spec.is_provisional();
+        may_be_others || next::warns_of(why, &self.observations, &self.spec.settings, self.spec.state.role)
     }
 
     pub(super) fn newest_attempt(&self) -> NewestAttempt {

@@ -25,6 +25,7 @@ use crate::jobs::decide::scheduler::waits::{self, Now};
 use crate::jobs::facts::requests::{self, RequestId};
 use crate::jobs::facts::triggers::{self, Source};
 use crate::jobs::outcome::GiveUp;
+use crate::jobs::run::row_questions::Questions;
 
 /// What all loops of a scheduler have.
 #[derive(Clone)]
@@ -33,6 +34,8 @@ pub(super) struct Shared {
     pub(super) line: Arc<Line>,
     pub(super) progress: Progress,
     pub(super) reporter: Reporter,
+    /// Set for a job with `db`.
+    pub(super) questions: Option<Arc<Questions>>,
 }
 
 /// The firings of a job's schedule, or the one firing of a request.
@@ -162,10 +165,11 @@ impl FiringLoop {
 
     /// Carries out an action that begins, informs or ends the standby.
     fn update_watcher(&mut self, action: Action) {
-        let Shared { client, line, reporter, .. } = &self.shared;
+        let Shared { client, line, reporter, questions, .. } = &self.shared;
         match (action, &mut self.watcher) {
             (Action::BeginStandby(terms), _) => {
-                self.watcher = Some(Box::new(Watcher::new(client, line, &terms, reporter.clone())));
+                let watcher = Watcher::new(client, line, &terms, reporter.clone(), questions.as_ref());
+                self.watcher = Some(Box::new(watcher));
             }
             (Action::TrustProcess(pid), Some(watcher)) => watcher.trust_process(client, pid),
             (Action::Close(requests), _) => {

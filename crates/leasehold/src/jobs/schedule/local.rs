@@ -186,7 +186,12 @@ impl Job {
     ) -> Result<()> {
         let mut runs = self.runs(self.firings()?)?;
         runs.check_login().await?;
-        while let Some(run) = Box::pin(runs.next()).await {
+        let name = &self.name;
+        let log_failed_read = |failed: Result<E>| {
+            let error = failed.map_or_else(|error| error.to_string(), |error| error.to_string());
+            tracing::error!(target: "leasehold::job", "{name} cannot read its row: {error}");
+        };
+        while let Some(run) = self.answering(&mut work, Box::pin(runs.next()), log_failed_read).await {
             let outcome = Box::pin(AssertUnwindSafe(work.perform(run)).catch_unwind()).await;
             runs.log(outcome);
         }
@@ -246,8 +251,9 @@ impl Job {
         };
         let progress = Progress::new(self.client.clock().wall_micros());
         let warn = |text: &str| tracing::warn!(target: "leasehold::job", "{text}");
-        let scheduler =
-            Scheduler::new(self.client.clone(), job, progress, warn)?.stopped_by(active.stop.clone());
+        let scheduler = Scheduler::new(self.client.clone(), job, progress, warn)?
+            .stopped_by(active.stop.clone())
+            .with_questions(self.questions.clone());
         Ok(Runs { job: self.clone(), firings, scheduler, active, last: None })
     }
 }

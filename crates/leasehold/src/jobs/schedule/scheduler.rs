@@ -18,6 +18,7 @@ use crate::client::Leasehold;
 use crate::jobs::decide::scheduler::line::{Line, ScheduledJob};
 use crate::jobs::decide::scheduler::step::{Event, TryResult};
 use crate::jobs::facts::entry::notes::{FIRST_WAIT_NOTE, Note, WAIT_NOTE_INTERVAL};
+use crate::jobs::run::row_questions::Questions;
 
 /// The scheduler of one job.
 pub struct Scheduler {
@@ -44,14 +45,25 @@ impl Scheduler {
         warn: impl Fn(&str) + Send + Sync + 'static,
     ) -> Result<Self> {
         let reporter = Reporter::new(job.name.clone(), warn);
-        let scheduled =
-            FiringLoop::new(Shared { client, line: Arc::new(Line::new(job)?), progress, reporter });
+        let scheduled = FiringLoop::new(Shared {
+            client,
+            line: Arc::new(Line::new(job)?),
+            progress,
+            reporter,
+            questions: None,
+        });
         Ok(Self { scheduled, requested: None, last_request: None, stop: CancellationToken::new() })
     }
 
     /// Makes it take no further request once `stop` is cancelled.
     pub(crate) fn stopped_by(self, stop: CancellationToken) -> Self {
         Self { stop, ..self }
+    }
+
+    /// Lets its standby ask about the row of a job with `db`.
+    pub(crate) fn with_questions(mut self, questions: Option<Arc<Questions>>) -> Self {
+        self.scheduled.shared.questions = questions;
+        self
     }
 
     /// Gives `info` each message that only explains what the scheduler does. By default they are dropped.

@@ -1,5 +1,6 @@
 //! A scheduler's standby for one firing. It watches the other runs, and never takes the lock.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{Error, Result};
@@ -13,7 +14,8 @@ use crate::jobs::decide::next::Next;
 use crate::jobs::decide::scheduler::due::Terms;
 use crate::jobs::decide::scheduler::line::Line;
 use crate::jobs::decide::scheduler::step::WatchResult;
-use crate::jobs::outcome::GiveUp;
+use crate::jobs::outcome::{GiveUp, Refusal};
+use crate::jobs::run::row_questions::Questions;
 use crate::jobs::run::spec::{Assignment, RunSpec};
 use crate::jobs::run::standby::Standby;
 use crate::jobs::state::Role;
@@ -27,12 +29,19 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    pub(super) fn new(client: &Leasehold, line: &Line, terms: &Terms, reporter: Reporter) -> Self {
+    pub(super) fn new(
+        client: &Leasehold,
+        line: &Line,
+        terms: &Terms,
+        reporter: Reporter,
+        questions: Option<&Arc<Questions>>,
+    ) -> Self {
         let Line { job, once } = line;
         let at = terms.window.start;
         let assignment = assignment(client, line, terms);
         let spec = RunSpec::new(job.name.clone(), job.also.clone(), terms.settings(job), at)
             .assigned(assignment.clone())
+            .with_questions(questions)
             .on_retry(move |error| reporter.error(error));
         let mut standby = Standby::new(spec);
         if terms.late_start.is_some() {
@@ -46,8 +55,18 @@ impl Watcher {
 
     /// Looks until the decision is no longer to wait.
     pub(super) async fn watch(&mut self, client: &Leasehold) -> Box<WatchResult> {
-        let next = Box::pin(self.standby.watch(client, self.ttl)).await;
+        let next = Box::pin(self.watch_past_overruled_markers(client)).await;
         self.result_of(next)
+    }
+
+    async fn watch_past_overruled_markers(&mut self, client: &Leasehold) -> Result<Next> {
+        loop {
+            let mut next = self.standby.watch(client, self.ttl).await?;
+            let Next::Skip(Refusal::Done(marker)) = &mut next else { return Ok(next) };
+            if !self.standby.overrules(client, marker).await? {
+                return Ok(next);
+            }
+        }
     }
 
     pub(super) async fn look(&mut self, client: &Leasehold) -> Box<WatchResult> {

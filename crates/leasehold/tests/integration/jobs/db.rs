@@ -1,6 +1,7 @@
 //! Work that commits exactly once, with its data in SQLite.
 
 mod defaults;
+mod job_rows;
 mod nested;
 mod rows;
 mod strict;
@@ -28,7 +29,10 @@ pub(crate) struct Shop {
 
 impl Shop {
     fn new() -> Self {
-        let connection = Connection::open_in_memory().unwrap();
+        Self::with_tables(Connection::open_in_memory().unwrap())
+    }
+
+    fn with_tables(connection: Connection) -> Self {
         for table in
             [db::done_table(Dialect::Sqlite), db::fence_table(Dialect::Sqlite), "CREATE TABLE payment (id)"]
         {

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold::sim::{InjectedFault, Sim};
-use leasehold::{Code, Error, Idempotent, JobOutcome, JobRun, Lease, Leasehold, Op};
+use leasehold::{Code, Error, Idempotent, JobOutcome, JobRun, Lease, Leasehold, Op, bindings};
 
-use super::super::{DAY, World};
+use super::super::{DAY, HOUR, World};
 use super::{Shop, lose_markers};
 use crate::support::ledger::client_with_ledger_faults;
 use crate::support::simulated::timed;
@@ -209,14 +209,6 @@ async fn hosts_that_share_only_the_database_agree() {
     assert_eq!(shop.payments(), 2);
 }
 
-#[tokio::test]
-async fn job_keeps_its_marker_as_the_truth() {
-    let world = World::new();
-    let report = world.client.job("report").period("daily");
-    assert_eq!(super::run(&report, &mut Shop::new()).await, "ran");
-    assert_eq!(super::run(&report, &mut Shop::new()).await, "done");
-}
-
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn committed_work_returns_promptly_from_a_dead_store_and_is_marked_later() {
     for fault in [InjectedFault::Refused, InjectedFault::Silent] {
@@ -271,23 +263,23 @@ async fn work_that_commits_by_itself_is_reported_whether_it_fails_or_not() {
 }
 
 /// Lets time pass for the lock store and for the database.
-fn pass(world: &World, shop: &Shop, time: Duration) {
+pub(super) fn pass(world: &World, shop: &Shop, time: Duration) {
     world.clock.advance(time);
     let age_rows = format!("UPDATE leasehold_done SET expires_ms = expires_ms - {}", time.as_millis());
     shop.connection.execute_batch(&age_rows).unwrap();
 }
 
 #[tokio::test]
-async fn call_that_is_remembered_forever_outlasts_each_of_its_markers() {
+async fn row_of_a_call_outlasts_each_of_its_markers() {
     let world = World::new();
     let shop = &mut Shop::new();
     let plain = world.client.idempotent("pay:1");
     let forever = plain.clone().remember_forever();
     // The later calls restore the marker from the row.
-    for (call, receipt) in [(&forever, 1), (&forever, 2), (&plain, 3)] {
+    for (call, receipt) in [(&plain, 1), (&forever, 2), (&plain, 3)] {
         assert_eq!(pay(call, shop, receipt).await.unwrap(), 1);
         assert_eq!(marked(&plain).await, 1);
-        pass(&world, shop, DAY + secs(1));
+        pass(&world, shop, 25 * HOUR);
         assert!(!call.forget().await.unwrap(), "the marker has expired");
         pass(&world, shop, 3650 * DAY);
     }
@@ -296,11 +288,11 @@ async fn call_that_is_remembered_forever_outlasts_each_of_its_markers() {
 }
 
 #[tokio::test]
-async fn forget_of_a_call_that_is_remembered_forever_lasts_as_long_as_its_row() {
+async fn forget_of_a_call_lasts_as_long_as_its_row() {
     for is_restored in [false, true] {
         let world = World::new();
         let shop = &mut Shop::new();
-        let call = world.client.idempotent("pay:1").remember_forever();
+        let call = world.client.idempotent("pay:1");
         pay(&call, shop, 1).await.unwrap();
         if is_restored {
             pass(&world, shop, 2 * DAY);
@@ -311,6 +303,29 @@ async fn forget_of_a_call_that_is_remembered_forever_lasts_as_long_as_its_row() 
         assert_eq!(pay(&call, shop, 2).await.unwrap(), 2);
         assert_eq!(pay(&call, shop, 3).await.unwrap(), 2);
     }
+}
+
+#[tokio::test]
+async fn remember_and_once_keep_limit_the_row_of_a_key() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "[[lock]]\nmatch = 'ruled:*'\nonce_keep = '1h'").unwrap();
+    let variables = [("LEASEHOLD_CONFIG", file.path().to_str().unwrap()), ("LEASEHOLD_STORE", "memory:")];
+    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let builder = bindings::with_variables(Leasehold::builder(), variables.into());
+    let client = bindings::connect_configured(builder, None, None).await.unwrap();
+    let shop = &mut Shop::new();
+    let forever = client.idempotent("ruled:forever").remember_forever();
+    for call in [client.idempotent("call").remember(HOUR), client.idempotent("ruled:call"), forever] {
+        pay(&call, shop, 1).await.unwrap();
+    }
+    for job in [client.job("job").key("v2").remember(HOUR), client.job("ruled:job").key("v2")] {
+        super::run(&job, shop).await;
+    }
+    shop.connection.execute_batch("UPDATE leasehold_done SET expires_ms = expires_ms - 3600001").unwrap();
+    assert_eq!(leasehold::db::sweep(shop).await.unwrap().unwrap(), 4);
+    let left: String =
+        shop.connection.query_row("SELECT name FROM leasehold_done", [], |row| row.get(0)).unwrap();
+    assert_eq!(left, "ruled:forever");
 }
 
 #[tokio::test]

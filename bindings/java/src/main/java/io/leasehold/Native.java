@@ -81,6 +81,8 @@ final class Native {
 
     static native byte[] beginJob(long handle, byte[] request);
 
+    static native byte[] beginJobIn(long handle, byte[] request);
+
     static native byte[] beginJobAfter(long handle, byte[] request);
 
     static native byte[] setFailureReason(long handle, byte[] request);
