@@ -19,7 +19,7 @@ pub(super) fn forever(sandbox: &Sandbox) {
     };
     with_client(sandbox, async |_| {
         // This leaves no marker in the store, as if that had expired.
-        let call = Leasehold::memory().idempotent(&sandbox.name).remember_forever();
+        let call = Leasehold::memory().idempotent(&sandbox.name);
         let shop = &mut Shop::open(&file).unwrap();
         let run = call.run_in(shop, async |_, _| Ok::<_, rusqlite::Error>("first".to_owned()));
         Box::pin(run).await.map(Result::unwrap)

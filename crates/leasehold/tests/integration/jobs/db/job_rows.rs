@@ -57,15 +57,15 @@ async fn run_at_once(
     outcomes
 }
 
-/// Runs an hourly schedule for each shop, for this long.
+/// Runs a schedule that fires every five minutes for each shop, for this long.
 async fn schedule(fleet: &Fleet, shops: &mut [Shop], time: Duration) {
     let work = async |_: &JobRun, shop: &mut Shop| {
         let id = shop.book();
-        fleet.sim.sleep(2 * MINUTE).await;
+        fleet.sim.sleep(secs(10)).await;
         id
     };
     let schedules = shops.iter_mut().enumerate().map(async |(host, shop)| {
-        Box::pin(fleet.hourly(&format!("host-{host}")).schedule_in(shop, work)).await
+        Box::pin(fleet.hourly(&format!("host-{host}")).period("5m").schedule_in(shop, work)).await
     });
     let run = async {
         tokio::select! {
@@ -302,13 +302,17 @@ async fn retry_runs_although_another_tenant_has_succeeded_meanwhile() {
 #[tokio::test]
 async fn schedule_runs_each_firing_once_in_each_database() {
     let warnings = Warnings::collect();
-    let mut shops = tenants::<8>();
-    schedule(&Fleet::new().await, &mut shops, 2 * HOUR).await;
-    assert_eq!(shops.map(|shop| shop.payments()), [2; 8]);
+    let mut shops = tenants::<6>();
+    schedule(&Fleet::new().await, &mut shops, 9 * MINUTE).await;
+    for shop in shops {
+        assert_eq!(shop.payments(), 2);
+        let reads = shop.statements.iter().filter(|sql| sql.contains("FROM leasehold_done")).count();
+        assert!(reads <= 2 * 6, "each firing needs one claim, and one read for each other tenant: {reads}");
+    }
 
     let folder = tempfile::tempdir().unwrap();
     let mut shops = hosts::<3>(&folder);
-    schedule(&Fleet::new().await, &mut shops, 2 * HOUR).await;
+    schedule(&Fleet::new().await, &mut shops, 9 * MINUTE).await;
     assert_eq!(shops[0].payments(), 2);
     assert_eq!(warnings.take(), [""; 0]);
 }
@@ -318,11 +322,11 @@ async fn schedule_logs_a_row_that_it_cannot_read_and_asks_again_after_a_delay() 
     let fleet = Fleet::new().await;
     let warnings = Warnings::collect();
     let mut shops = tenants::<2>();
-    schedule(&fleet, &mut shops[..1], 35 * MINUTE).await;
+    schedule(&fleet, &mut shops[..1], secs(20)).await;
     shops[1].connection.execute_batch("DROP TABLE leasehold_done").unwrap();
-    schedule(&fleet, &mut shops[1..], 10 * MINUTE).await;
+    schedule(&fleet, &mut shops[1..], 3 * MINUTE).await;
     let failures = warnings.take().iter().filter(|line| line.contains("cannot read its row")).count();
-    assert!((2..30).contains(&failures), "{failures}");
+    assert!((2..15).contains(&failures), "{failures}");
 }
 
 #[tokio::test]
