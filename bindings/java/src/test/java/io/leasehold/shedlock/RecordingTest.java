@@ -6,13 +6,16 @@ import static java.time.Duration.ofMillis;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
-import io.leasehold.Lease;
 import io.leasehold.LeaseLostException;
+import io.leasehold.Leasehold;
 import io.leasehold.support.Await;
+import io.leasehold.support.History;
+import io.leasehold.support.RedisServer;
 import io.leasehold.support.WithClients;
 import java.io.IOException;
 import java.util.concurrent.CompletableFuture;
 import net.javacrumbs.shedlock.core.DefaultLockingTaskExecutor;
+import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.LockingTaskExecutor;
 import net.javacrumbs.shedlock.core.LockingTaskExecutor.Task;
 import net.javacrumbs.shedlock.core.SimpleLock;
@@ -59,17 +62,18 @@ class RecordingTest extends WithClients {
 
     @Test
     void aWrappedLossIsNotRecordedAsTheTasksOwnFailure() throws Exception {
-        LockingTaskExecutor executor = new FailureRecordingExecutor(
-                new DefaultLockingTaskExecutor(LeaseholdLockProvider.builder(client).ttl(Await.SHORT).build()));
-        Task task = () -> {
-            Lease lease = LeaseholdLockProvider.currentLease("x");
-            CompletableFuture<LeaseLostException> loss = new CompletableFuture<>();
-            lease.onLost(loss::complete);
-            other.breakLease("x", lease.token());
-            throw new IllegalStateException(Await.result(loss));
-        };
-        assertThrows(IllegalStateException.class, () -> executor.executeWithLock(task, forAnHour("x")));
-        assertThat(history("x")).containsExactly("broken");
+        try (RedisServer redis = new RedisServer(directory); Leasehold node = Leasehold.connect(redis.url())) {
+            LockProvider provider = LeaseholdLockProvider.builder(node).noOldProvider().ttl(Await.SHORT).build();
+            LockingTaskExecutor executor = new FailureRecordingExecutor(new DefaultLockingTaskExecutor(provider));
+            Task task = () -> {
+                CompletableFuture<LeaseLostException> loss = new CompletableFuture<>();
+                LeaseholdLockProvider.currentLease("x").onLost(loss::complete);
+                redis.send("DEL lock:x");
+                throw new IllegalStateException(Await.result(loss));
+            };
+            assertThrows(IllegalStateException.class, () -> executor.executeWithLock(task, forAnHour("x")));
+            assertThat(History.of(directory, redis.url(), "x")).singleElement().asString().startsWith("lost");
+        }
     }
 
     @Test
