@@ -187,8 +187,7 @@ class LeaseLockTest extends WithClients {
         Lease held = other.lock("held").acquire();
         Future<Lease> waiter = inThread(() -> client.lock("held").fair().acquire());
         awaitWaiters("held", 1);
-        CompletableFuture<LeaseLostException> reported = new CompletableFuture<>();
-        Lease kept = client.lock("kept").ttl(ofSeconds(2)).acquire().onLost(reported::complete);
+        Lease kept = client.lock("kept").acquire();
         client.close();
         client.close();
         assertThat(assertThrows(ExecutionException.class, () -> result(waiter)))
@@ -197,8 +196,8 @@ class LeaseLockTest extends WithClients {
         assertThrows(ConfigException.class, () -> client.inspect("a"));
         assertThrows(ConfigException.class, () -> client.election("a").campaign());
         assertThat(client.lock("a").acquireAsync()).isCompletedExceptionally();
-        assertThat(result(reported).reason()).isEqualTo(Reason.EXPIRED);
-        assertThrows(LeaseLostException.class, kept::close);
+        kept.release();
+        assertThat(isFree("kept")).isTrue();
         held.close();
     }
 

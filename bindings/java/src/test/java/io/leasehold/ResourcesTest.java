@@ -2,7 +2,6 @@ package io.leasehold;
 
 import static io.leasehold.support.Await.until;
 import static io.leasehold.support.Environment.newName;
-import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import io.leasehold.support.Child;

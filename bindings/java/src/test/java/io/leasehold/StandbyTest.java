@@ -184,9 +184,9 @@ class StandbyTest extends WithClients {
 
     @Test
     void aKeyIsNotATemplate() throws Exception {
-        Warnings warnings = new Warnings("welcome");
-        client.job("welcome").key("{user}").run(run -> 1);
-        until(() -> warnings.contain("is not a template"));
+        Job job = client.job("welcome").key("{user}");
+        assertThat(assertThrows(ConfigException.class, () -> job.run(run -> 1)).code()).isEqualTo("LH0594");
+        assertThat(job.verbatim().run(run -> 1)).isEqualTo(new Ran<>(1));
     }
 
     @Test
