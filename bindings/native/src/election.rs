@@ -2,7 +2,7 @@
 
 use std::io::{self, Write as _};
 
-use leasehold::bindings::{self, abandon_term, let_term_expire, next_term};
+use leasehold::bindings::{self, abandon_term, next_term};
 use leasehold::{Election, Lost, LostReason, Result, Term};
 
 use crate::handles::Table;
@@ -61,12 +61,6 @@ pub fn watch_stalls(term: Handle, mut request: Request<'_>) -> Result<Reply> {
         }
         Ok(Reply::done())
     })
-}
-
-/// Stops the renewals, after the client was closed.
-pub fn let_expire(term: Handle, _: Request<'_>) -> Result<Reply> {
-    TERMS.read(term, let_term_expire);
-    Ok(Reply::done())
 }
 
 /// Ends the term. It does nothing a second time.

@@ -221,12 +221,6 @@ pub fn release_after_work(lease: Handle, _: Request<'_>) -> Result<Reply> {
     })
 }
 
-/// Stops the renewals, after the client was closed.
-pub fn let_expire(lease: Handle, _: Request<'_>) -> Result<Reply> {
-    bindings::let_expire(&views(lease).unwrap_or_default());
-    Ok(Reply::done())
-}
-
 /// Frees the memory of leases that have ended, without a release.
 pub fn forget(lease: Handle, _: Request<'_>) -> Result<Reply> {
     take(lease).into_iter().flat_map(|held| held.leases).for_each(Lease::keep);

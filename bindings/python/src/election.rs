@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold::bindings::{let_term_expire, next_term};
+use leasehold::bindings::next_term;
 use pyo3::prelude::*;
 
 use crate::call::Call;
@@ -111,11 +111,6 @@ impl Term {
             }
             Ok(())
         })
-    }
-
-    /// Stops the renewals, because the client is closing.
-    fn let_expire(&self, py: Python<'_>) {
-        drop(self.term.read(py, let_term_expire));
     }
 
     /// Ends the term. It does nothing a second time, or in a forked child.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
-use leasehold::bindings::{db, export, leases, let_expire};
+use leasehold::bindings::{db, export, leases};
 use leasehold::{LeaseState, Lost, LostReason};
 use pyo3::prelude::*;
 
@@ -221,10 +221,5 @@ impl Lease {
         let cooldown = optional_duration(cooldown)?.unwrap_or_default();
         let held = self.leases.take(py);
         Ok(Call::new(async move { leases::release(held?.unwrap_or_default(), cooldown).await }))
-    }
-
-    /// Stops the renewals, because the client is closing.
-    fn let_expire(&self, py: Python<'_>) {
-        drop(self.leases.read(py, |held| let_expire(held)));
     }
 }

@@ -29,7 +29,7 @@ pub use leasehold_core::store_support::text_file;
 
 pub use self::checkup::{read_only_checkup, store_warnings};
 pub use self::client::{extra_time, list_short_names, paths, timeout_of, url_prefix, user_name};
-pub use self::closing::{abandon, abandon_term, close_when_idle, let_expire, let_term_expire, stopped};
+pub use self::closing::{abandon, abandon_term, close_when_idle, stopped};
 pub use self::connect::{connect_configured, create_schema, with_login, with_variables};
 pub use self::election::{next_term, watch_stalls};
 pub use self::leases::view;

@@ -58,25 +58,17 @@ async fn begin(engine: Rc<Engine>, client: Leasehold) -> bool {
     is_idle
 }
 
-/// Stops renewing leases that no work is known to use, after [`close_when_idle`]. They are lost when their TTL ends,
-/// and can be released until then.
-pub fn let_expire<'a>(leases: impl IntoIterator<Item = &'a Lease>) {
-    for lease in leases {
-        let shared = lease.shared().clone();
-        // An engine that has stopped renews nothing.
-        drop(lease.client().call(move |engine| shutdown::let_expire(engine, &shared)));
-    }
-}
-
-/// Like [`let_expire`], for a leader's lease.
-pub fn let_term_expire(term: &Term) {
-    let_expire(term.leases());
+/// Stops renewing a lease. It is lost when its TTL ends, and can be released until then.
+pub(super) fn let_expire(lease: &Lease) {
+    let shared = lease.shared().clone();
+    // An engine that has stopped renews nothing.
+    drop(lease.client().call(move |engine| shutdown::let_expire(engine, &shared)));
 }
 
 /// Lets leases expire whose holder has vanished, as a terminated thread has. Their `owner` is dropped only then, because
 /// dropping it releases them.
 pub fn abandon(leases: Vec<Lease>, owner: impl Send + 'static) {
-    let_expire(&leases);
+    leases.iter().for_each(let_expire);
     let Some(client) = leases.first().map(|lease| lease.client().clone()) else { return };
     let expire = async move {
         join_all(leases.iter().map(Lease::lost)).await;

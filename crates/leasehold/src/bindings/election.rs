@@ -54,7 +54,7 @@ async fn send_pings(lease: Lease, ping: mpsc::Sender<()>, max_stall: Option<Dura
             warn(&format!("the leader of {name} has blocked its event loop for {}, {outcome}", exact(time)));
         };
         if stalled >= limit {
-            let_expire([&lease]);
+            let_expire(&lease);
             report(limit, "so its term is no longer renewed");
             return;
         }

@@ -258,7 +258,7 @@ catalogue! {
     IgnoredOption = 588, "ignored-option", Guess, "{option} has no effect[, because {cause}]; [{advice}|remove it]";
     /// The program can no longer release a lease.
     UnreleasedLease = 589, "unreleased-lease", TooLate,
-        "{cause}, so the lock stays held until the client is closed or the program exits";
+        "{cause}, so the lock stays held until the program exits";
     /// A schedule was started where it certainly has no thread to fire on.
     DeadSchedule = 590, "dead-schedule", Refusal, "the schedule of {name} cannot fire {cause}; {advice}";
     /// A schedule was started where it may have no thread to fire on.

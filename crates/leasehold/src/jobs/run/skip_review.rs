@@ -8,6 +8,7 @@
 //! | busy, with a holder that has no `db` or does other work | | is skipped |
 //! | busy, with a holder that does this work with `db` | finished or claimed | is skipped |
 //! | | missing | begins again after a pause, and fails if that holder stays for two TTLs |
+//! | | nothing, inside the caller's transaction | fails |
 //! | in cooldown, and the run has overruled a marker | | fails |
 
 use std::sync::Arc;
@@ -175,15 +176,7 @@ impl SkipReview {
             RowState::FileLocked => {
                 pause_briefly(client, &mut self.looks.file_locked, MAX_LOCKED_LOOKS).await
             }
-            RowState::Undecided => {
-                tracing::warn!(
-                    target: "leasehold::job",
-                    "skipped, {} is held by a run that may be for another database; begin the job outside the \
-                     transaction, or put the tenant into its name",
-                    spec.name()
-                );
-                Ok(false)
-            }
+            RowState::Undecided => Err(undecided_error(spec)),
             RowState::Missing if client.clock().now().since(self.since) >= self.patience => {
                 let obstacle =
                     format!("a run for another one has held its lock for {}", exact(self.patience));
@@ -232,5 +225,15 @@ fn undone_error(spec: &RunSpec, obstacle: &str) -> Error {
     let fix =
         "put the tenant into the job's name, or give the job a standby that is long enough for all tenants";
     let message = format!("{} is not done in this database, and {obstacle}: {fix}", spec.name());
+    ConfigError::new(message).code(Code::DATABASE).help(fix).into()
+}
+
+/// A wait could deadlock, because the holder may need a lock of the caller's transaction.
+fn undecided_error(spec: &RunSpec) -> Error {
+    let fix = "begin the job outside the transaction, or try again later";
+    let message = format!(
+        "{} is held by a run that may be for another database, which this one cannot tell inside a transaction: {fix}",
+        spec.name()
+    );
     ConfigError::new(message).code(Code::DATABASE).help(fix).into()
 }

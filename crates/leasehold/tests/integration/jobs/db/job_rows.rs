@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use leasehold::sim::Sim;
-use leasehold::{Code, Job, JobOutcome, JobRun, Skip};
+use leasehold::{Code, Job, JobOutcome, JobRun, Lease, Skip};
 use rusqlite::Connection;
 use tempfile::TempDir;
 
@@ -229,6 +229,24 @@ async fn tenant_fails_after_two_ttls_behind_one_holder() {
     assert_eq!(error.code(), Code::DATABASE);
     assert!(error.to_string().contains("put the tenant into the job's name"), "{error}");
     assert!((secs(60)..secs(62)).contains(&took), "{took:?}");
+}
+
+#[tokio::test]
+async fn job_inside_a_transaction_fails_if_it_cannot_tell_whose_run_has_the_lock() {
+    let sim = &Sim::new();
+    let [first, second] = &mut tenants();
+    let nested = async |_: &Lease, shop: &mut Shop| {
+        sim.sleep(secs(5)).await;
+        let refused = Box::pin(run_for(sim, secs(1), &bill(sim, 1), shop)).await.unwrap_err();
+        assert!(refused.to_string().contains("may be for another database"), "{refused}");
+        Ok::<_, rusqlite::Error>(())
+    };
+    let request = sim.client().idempotent("request:1");
+    let holder = bill(sim, 0);
+    let both = join(run_for(sim, secs(20), &holder, first), Box::pin(request.run_in(second, nested)));
+    let (held, requested) = sim.until(Box::pin(both)).await;
+    assert_eq!(held.unwrap(), "ran");
+    requested.unwrap().unwrap();
 }
 
 #[tokio::test]
