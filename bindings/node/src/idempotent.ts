@@ -3,9 +3,10 @@
 import type { Connection } from "./connection";
 import { Block } from "./db/block";
 import { DATABASE_OPTIONS, type DatabaseWork, type Target, targetOf, type Use } from "./db/database";
-import { describeDriver, noteSchema, runAlone, type Step } from "./db/phases";
+import { answerLookups } from "./db/lookup";
+import { describeDriver, runAlone, type Step } from "./db/phases";
 import { type Caller, refuseMarkerInWork } from "./db/scope";
-import { isPoolWaitLimited, join, type Outcome, type Plan, transact, waitInsideWork } from "./db/transaction";
+import { join, type Outcome, type Plan, transact, waitInsideWork } from "./db/transaction";
 import { describeFingerprint, type Fingerprint } from "./fingerprint";
 import { Grant, type Held } from "./grant";
 import * as input from "./input";
@@ -69,10 +70,6 @@ const OPTIONS = {
   verbatim: input.flag,
   ...DATABASE_OPTIONS,
 };
-
-/** What `beginIdempotentIn` replies with, if not with a lease. */
-const REPLAY = 0;
-const LOOKUP = 2;
 
 const withoutResult = (): Request => new Request().text(undefined);
 
@@ -239,31 +236,15 @@ export class IdempotentCall {
 
   /** Returns the stored JSON, or else the reply that has the lease. */
   async #begin(use: Use | undefined, { waiting, parent }: Caller): Promise<string | Reply> {
-    if (!use) {
-      const reply = await this.#connection.call("beginIdempotent", this.#describe(), waiting);
-      return reply.flag() ? reply : reply.text();
+    const client = this.#connection;
+    let reply: Reply;
+    if (use) {
+      const first = await client.call("beginIdempotentIn", this.#describe().flag(parent !== undefined), waiting);
+      reply = await answerLookups(first, { client, name: this.#key, use, parent, waiting });
+    } else {
+      reply = await client.call("beginIdempotent", this.#describe(), waiting);
     }
-    let reply = await this.#connection.call("beginIdempotentIn", this.#describe().flag(parent !== undefined), waiting);
-    for (;;) {
-      const kind = reply.number();
-      if (kind !== LOOKUP) {
-        return kind === REPLAY ? reply.text() : reply;
-      }
-      const lookup = reply.number();
-      try {
-        const handle = invoke("newLookupTransaction", lookup, describeDriver(use.pool)).number();
-        noteSchema(handle, use.pool);
-        if (parent) {
-          await parent.outer.runPhase(handle, "look");
-        } else {
-          const wait = { name: this.#key, millis: reply.duration() ?? 0, own: use.wait };
-          await runAlone(use.pool, handle, "look", isPoolWaitLimited(use) ? wait : undefined, waiting);
-        }
-        reply = await this.#connection.callOn("continueLookup", lookup, undefined, waiting);
-      } finally {
-        invoke("endLookup", lookup);
-      }
-    }
+    return reply.flag() ? reply : reply.text();
   }
 
   async #forgetIn({ pool, owner }: Target): Promise<boolean> {

@@ -2,6 +2,7 @@
 
 import type { Connection } from "./connection";
 import { DATABASE_OPTIONS, type DatabaseWork, type Target, targetOf, type Use } from "./db/database";
+import { answerLookups } from "./db/lookup";
 import { type Caller, refuseMarkerInWork } from "./db/scope";
 import { databaseError } from "./errors";
 import { type Holder, readHolder } from "./info";
@@ -32,7 +33,10 @@ export interface JobOptions {
   tolerance?: Duration | undefined;
   /** With `"start"`, a run that fails or crashes is not repeated. */
   after?: "success" | "start" | undefined;
-  /** How long a success is remembered, with a unit. The default is two periods, or ten years for a key. */
+  /**
+   * How long a success is remembered, with a unit. The default is two periods, or 30 days for a key. With `db`, the row
+   * of a key is kept forever by default.
+   */
   remember?: string | undefined;
   /** Waits this long for a run in progress, and then runs if the job is still not done. */
   wait?: Duration | undefined;
@@ -131,7 +135,7 @@ export const RUN_OPTIONS = { signal: input.signal };
 /** This ends before Docker kills a container. */
 const DEFAULT_STOP_GRACE_MILLIS = 5000;
 
-type Settings = input.Parsed<typeof JOB_OPTIONS & { catchUp: typeof input.duration; db: typeof input.flag }>;
+type Settings = input.Parsed<typeof JOB_OPTIONS> & { catchUp?: number; db?: boolean; readsRows?: boolean };
 
 /** Writes what `job::read_scheduled` reads. */
 function describe(request: Request, name: string, settings: Settings): Request {
@@ -232,7 +236,7 @@ export class Job {
       throw databaseError("a schedule would outlast the transaction of tx", "pass the pool as db");
     }
     const use = this.#use(work);
-    const request = describe(new Request(), this.#name, { ...this.#settings, ...rest });
+    const request = describe(new Request(), this.#name, { ...this.#settings, ...rest, readsRows: use !== undefined });
     const handle = invoke("newSchedule", await this.#connection.handle(), request).number();
     await call("checkSchedule", handle);
     return new Schedule(this.#name, handle, stopGrace, this.#connection, this.#tracked(work), use);
@@ -253,14 +257,21 @@ export class Job {
 
   async #run<T>(work: AnyWork<JobRun, T>, use: Use | undefined, caller: Caller): Promise<JobOutcome<T>> {
     const { signal, waiting, parent } = caller;
-    let reply = await this.#connection.call("beginJob", this.#describe(), waiting);
+    const client = this.#connection;
+    const answer = async (begin: Promise<Reply>): Promise<Reply> =>
+      use ? await answerLookups(await begin, { client, name: this.#name, use, parent, waiting }) : await begin;
+    const request = use ? this.#describe().flag(parent !== undefined) : this.#describe();
+    let reply = await answer(client.call(use ? "beginJobIn" : "beginJob", request, waiting));
     while (reply.flag()) {
       const begun = new BegunRun(reply, signal, use, parent);
       try {
         const outcome = await begun.perform(this.#tracked(work));
         return outcome.ran ? outcome : doneBy(outcome.record);
       } catch (error) {
-        reply = await this.#standByAfter(begun, error, waiting);
+        reply = await answer(this.#standByAfter(begun, error, waiting));
+        if (!reply.flag()) {
+          throw error;
+        }
       }
     }
     return readSkip(reply);
@@ -270,7 +281,7 @@ export class Job {
     return describe(request, this.#name, this.#settings);
   }
 
-  /** Waits for the next attempt, or for another caller's success. Throws `error` if the failure stands. */
+  /** Waits for the next attempt, or for another caller's success. Throws `error` if no attempt is left. */
   async #standByAfter(failed: BegunRun, error: unknown, signal: AbortSignal | undefined): Promise<Reply> {
     const request = this.#describe(new Request().number(failed.grant.handle));
     const standby = invoke("beginJobAfter", await this.#connection.handle(), request);
@@ -279,10 +290,6 @@ export class Job {
     }
     // The caller never sees this error if a later attempt is made.
     log("warn", `attempt ${failed.run.attempt} of ${this.#name} has failed; standing by for the next`, error);
-    const reply = await settle(standby.number(), signal);
-    if (!reply.flag()) {
-      throw error;
-    }
-    return reply;
+    return await settle(standby.number(), signal);
   }
 }

@@ -77,6 +77,15 @@ export class Reply {
     return value;
   }
 
+  /** Reads the next number only if it is this one, and returns whether it was. */
+  skipNumber(expected: number): boolean {
+    const isNext = this.number() === expected;
+    if (!isNext) {
+      this.#at -= NUMBER_BYTES;
+    }
+    return isNext;
+  }
+
   flag(): boolean {
     return this.number() !== 0;
   }

@@ -5,6 +5,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import type { Connection } from "./connection";
 import { currentContext } from "./context";
 import type { Use } from "./db/database";
+import { answerLookups } from "./db/lookup";
 import { outsideWork } from "./db/work-context";
 import type { Grant } from "./grant";
 import type { AnyWork } from "./input";
@@ -81,7 +82,7 @@ export class Schedule implements AsyncDisposable {
     this.#name = name;
     this.#handle = handle;
     this.#graceCall = invoke("afterGrace", handle, new Request().duration(stopGrace)).number();
-    this.#ended = outsideWork(() => this.#loop(name, work, use))
+    this.#ended = outsideWork(() => this.#loop(connection, name, work, use))
       .catch((error: unknown) => {
         log("error", `the schedule of ${name} has ended`, error);
       })
@@ -131,11 +132,17 @@ export class Schedule implements AsyncDisposable {
     clearTimeout(timer);
   }
 
-  async #loop(name: string, work: AnyWork<JobRun, unknown>, use: Use | undefined): Promise<void> {
+  async #loop(client: Connection, name: string, work: AnyWork<JobRun, unknown>, use: Use | undefined): Promise<void> {
     const { signal } = this.#interrupt;
+    const onFailure = (error: unknown): void => {
+      if (!signal.aborted) {
+        log("error", `the job ${name} could not read its row`, error);
+      }
+    };
     let previous = NO_HANDLE;
     for (;;) {
-      const reply = await call("nextRun", this.#handle, new Request().number(previous));
+      const next = await call("nextRun", this.#handle, new Request().number(previous));
+      const reply = use ? await answerLookups(next, { client, name, use, waiting: signal, onFailure }) : next;
       if (!reply.flag()) {
         invoke("stopSchedule", this.#handle);
         return;

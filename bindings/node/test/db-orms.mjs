@@ -7,6 +7,7 @@ import { describe, test } from "node:test";
 import { BusyError, fromDrizzle, fromKnex, fromKysely, fromPrisma, fromTypeOrm, sweep } from "leasehold";
 
 import { fail, MISUSE, postgres, unexpected } from "./databases.mjs";
+import { testJobRows } from "./db-tenants.mjs";
 import { ORMS } from "./orms.mjs";
 import { clientOf, gate, isFree, logged, mistake, until } from "./support.mjs";
 
@@ -141,6 +142,12 @@ function testOrm(open, name) {
     await assert.rejects(async () => await book(kept, "late"));
     await lock.run((_, tx) => book(tx, "next"));
     assert.deepEqual(await booked(), ["next"]);
+  });
+
+  testJobRows(async (t) => {
+    const { db, book, booked, database } = await openOrm(t, open, name);
+    const count = async () => (await booked()).length;
+    return { db: db(), bill: (tx) => book(tx, "bill"), count, sql: database.sql };
   });
 
   test("the rows of the ORM are replayed", async (t) => {

@@ -27,7 +27,7 @@ import { testOrms, testOrmsOnce } from "./db-orms.mjs";
 import { testPlainDriver, testPlainOnce, testPlainOrms } from "./db-plain.mjs";
 import { testStatements, testStatementsOnce } from "./db-statements.mjs";
 import { testStrictDriver, testStrictOnce } from "./db-strict.mjs";
-import { testTenants } from "./db-tenants.mjs";
+import { testJobRows, testTenants, withEffects } from "./db-tenants.mjs";
 import {
   breakLease,
   clientOf,
@@ -301,6 +301,7 @@ function testDriver(open) {
     await until(() => isFree(client, "a"));
   });
 
+  testJobRows(withEffects(open));
   testNesting(open);
   testPlainDriver(open);
   testStatements(open);

@@ -40,7 +40,7 @@ export interface DatabaseOptions<D extends Database = Database> {
   /**
    * Runs the work in a transaction on a connection of this pool, and commits Leasehold's record together with it.
    *
-   * An idempotent call that is already done needs a connection too, to read its result. A `wait` also limits the wait
+   * A call or job that is already done needs a connection too, to read its row. A `wait` also limits the wait
    * for a full pool, after which the call rejects with a `ConfigError`. A `wait` of 0 allows 10 s for that.
    */
   db: D;
