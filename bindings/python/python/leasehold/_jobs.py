@@ -186,8 +186,8 @@ def check_threads(job: Named[Any]) -> None:
     uwsgi = sys.modules.get("uwsgi")
     is_starved = not getattr(uwsgi, "has_threads", True) and "gevent" not in getattr(uwsgi, "opt", ())
     if is_starved and threading.current_thread() is not threading.main_thread():
-        details = {"name": str(job), "cause": "between requests", "advice": "give uWSGI the option --enable-threads"}
-        report("dead-schedule", "before", None, **details)
+        advice = "give uWSGI the option --enable-threads"
+        report("dead-schedule", "before", None, name=str(job), cause="between requests", advice=advice)
 
 
 @contextlib.contextmanager

@@ -12,7 +12,7 @@ from leasehold._names import Name, check_stable, label
 def check(key: str, function: str) -> None:
     """Refuses a key that has an absent part, or the address of an object. A message calls the work `function`."""
     for mistake, place, details in _native.check_key(check_stable(key), function):
-        report(mistake, "before", place, **details)
+        report(mistake, "before", place, is_strict=False, **details)
 
 
 class KeyUses:
@@ -26,7 +26,7 @@ class KeyUses:
         if (form := _form_of(key)) is not None:
             identity = f"{getattr(work, '__module__', None)} {label(work)}"
             for mistake, place, details in self._declarations.check(form, identity, label(work)):
-                report(mistake, "before", place, **details)
+                report(mistake, "before", place, is_strict=False, **details)
 
 
 def _form_of(key: Name) -> str | None:

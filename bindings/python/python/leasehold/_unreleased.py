@@ -35,7 +35,7 @@ class _Unreleased:
         native = self._referenced.pop(reference)
         if self._is_finalizing() or _has_ended(native):
             return
-        self._dropped.difference_update(list(filter(_has_ended, self._dropped.copy())))
+        self._dropped.difference_update([old for old in self._dropped.copy() if _has_ended(old)])
         self._dropped.add(native)
         if isinstance(native, _native.Term):
             cause = "a term from `campaign` was garbage collected without `resign`"

@@ -25,7 +25,7 @@ _R = TypeVar("_R")
 
 
 class Idempotent(BaseIdempotent):
-    """The work for a key, as `leasehold.Idempotent` is. Neither its own loss nor that of a lock or job cancels it."""
+    """The work for a key, as `leasehold.Idempotent` is. No loss of its own lease or of one around it cancels it."""
 
     _is_async = True
 
