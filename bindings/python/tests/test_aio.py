@@ -126,7 +126,7 @@ def test_a_wait_in_a_closed_loop_leaves_the_queue(aio, other):
         abandoned = loop.create_task(aio.lock("x").acquire())
         loop.run_until_complete(queued())
         loop.close()
-    assert asyncio.run(aio.lock("x").acquire(TIMEOUT)).token
+    asyncio.run(asyncio.run(aio.lock("x").acquire(TIMEOUT)).release())
     assert not abandoned.done()
     until(lambda: is_free(other, "x"))
 

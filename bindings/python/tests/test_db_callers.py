@@ -311,7 +311,7 @@ class Payment(Base):
 async def test_a_result_has_what_the_flush_gives_it(way):
     client = Shop(way).client
     way.server.sql(str(sqlalchemy.schema.CreateTable(Payment.__table__).compile(dialect=way.engine.dialect)))
-    key = client.idempotent("pay", codec=(dataclasses.asdict, dict), db=way.db)
+    key = client.idempotent("pay", codec=Payment, db=way.db)
 
     async def work(lease):
         way.db.add(payment := Payment())
@@ -319,7 +319,7 @@ async def test_a_result_has_what_the_flush_gives_it(way):
 
     try:
         await way.perform(key, work)
-        assert await way.perform(key, work) == {"id": 1, "state": "new"}
+        assert dataclasses.asdict(await way.perform(key, work)) == {"id": 1, "state": "new"}
     finally:
         way.server.sql("DROP TABLE flushed_payment")
 

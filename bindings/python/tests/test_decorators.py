@@ -5,12 +5,13 @@ import contextlib
 import functools
 import inspect
 import json
+from typing import Annotated
 
 import celery
 import fastapi
 import kombu.utils.json
 import pytest
-from conftest import call_asgi
+from conftest import TIMEOUT, call_asgi
 
 import leasehold
 
@@ -199,3 +200,21 @@ def test_a_decorator_above_a_task_or_a_context_manager_is_refused(client, app, f
         @contextlib.contextmanager
         def session():
             yield
+
+
+def test_a_loss_in_a_dependency_cancels_the_endpoint(leasehold_sim):
+    app = fastapi.FastAPI()
+
+    async def locked():
+        async with leasehold_sim.aio_client().lock("x") as lease:
+            yield lease
+
+    @app.post("/import")
+    async def run_import(lease: Annotated[object, fastapi.Depends(locked)]):
+        leasehold_sim.break_lease(lease)
+        leasehold_sim.advance("11s")
+        await asyncio.sleep(TIMEOUT)
+        pytest.fail("the endpoint went on")
+
+    app.add_exception_handler(leasehold.LeaseLost, lambda request, error: fastapi.responses.JSONResponse("lost", 503))
+    assert asyncio.run(call_asgi(app, "/import")) == (503, "lost")

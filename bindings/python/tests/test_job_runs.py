@@ -363,10 +363,11 @@ def test_jobs_reuse_the_lease_of_an_enclosing_run(cli, url, history):
         client.job("x", period={PERIOD!r}).run(print, "periodic")
         client.job("x")(print)("decorated")
         client.job("x").run_with_lease(lambda run: print(run.token == client.inspect("x").holders[0].token))
-        print(client.lock("x").try_acquire())
+        try:
+            client.lock("x").try_acquire()
+        except leasehold.ConfigError as error:
+            print(error.code)
     """
     text = cli("run", "x", "--once", PERIOD, "--", sys.executable, "-c", script)
-    [warning] = [line for line in text.splitlines() if line.startswith("WARNING")]
-    assert "is held by the leasehold run that started this program" in warning
-    assert text.replace(warning, "").split() == ["periodic", "decorated", "True", "None"]
+    assert text.split() == ["periodic", "decorated", "True", "LH0596"]
     assert history() == [("ok", None)]

@@ -78,7 +78,8 @@ def test_at_least_warns(under_run):
     assert "give that run --at-least" in under_run('client.job("x", at_least="1m").run(int)').stderr
 
 
-def test_a_plain_lock_warns(under_run):
+def test_a_plain_lock_is_refused(under_run):
     run = under_run('print(client.lock("x").try_acquire())')
-    assert run.stdout == "None\n"
+    assert (run.returncode, run.stdout) == (1, "")
+    assert "LH0596" in run.stderr
     assert "it stays busy until this program has ended" in run.stderr

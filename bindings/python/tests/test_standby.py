@@ -232,11 +232,11 @@ def test_retries_is_a_count(client: Client, retries: Any, error: type[Exception]
         client.job("x", period="daily", retries=retries)
 
 
-def test_a_key_or_name_is_not_a_template(client: Client, caplog: pytest.LogCaptureFixture) -> None:
-    client.job("welcome", key="{user}")(lambda user: user)("ann")
-    await_log(caplog, 'the key "{user}" is not a template')
-    client.job("welcome:{user}", key="sent")(lambda user: user)("ann")
-    await_log(caplog, "the name 'welcome:{user}' is not a template")
+def test_a_key_or_name_is_not_a_template(client: Client) -> None:
+    for name, key, code in [("welcome", "{user}", "LH0594"), ("welcome:{user}", "sent", "LH0587")]:
+        with pytest.raises(leasehold.ConfigError, match=f"is not a template.*{code}"):
+            client.job(name, key=key)(lambda user: user)("ann")
+        assert client.job(name, key=key, verbatim=True)(lambda user: user)("ann") == leasehold.Ran("ann")
 
 
 def test_a_skip_for_another_key_names_wait(client: Client, caplog: pytest.LogCaptureFixture) -> None:

@@ -1,5 +1,6 @@
 """Python beside Rust and the CLI, on every store."""
 
+import contextlib
 import os
 import re
 import subprocess
@@ -156,18 +157,23 @@ def test_a_background_release_blocks_no_try_of_its_client_and_survives_an_exit(p
 
 
 @pytest.mark.parametrize(
-    ("options", "lock", "warnings"),
-    [({}, "lock:x", 1), ({}, "locks:x", 0), ({"prefix": "lock:"}, "lock:x", 0), ({"prefix": ""}, "lock:x", 0)],
+    ("options", "lock", "is_refused"),
+    [
+        ({}, "lock:x", True),
+        ({}, "locks:x", False),
+        ({"prefix": "lock:"}, "lock:x", False),
+        ({"prefix": ""}, "lock:x", False),
+    ],
 )
-def test_a_name_that_repeats_the_key_prefix_gets_one_warning(options, lock, warnings, name, caplog):
+def test_a_name_that_repeats_the_key_prefix_is_refused(options, lock, is_refused, name, caplog):
     parts = urlsplit(url_of("redis"))
     query = {key: value for key, value in parse_qsl(parts.query) if key != "prefix"} | options
     with leasehold.connect(parts._replace(query=urlencode(query)).geturl()) as client:
         for _ in range(2):
-            client.lock(lock + name).acquire().release()
-    if warnings:
-        until(lambda: caplog.records)
-    assert caplog.text.count(f"name the lock x{name};") == len(caplog.records) == warnings
+            refused = pytest.raises(leasehold.ConfigError, match=f"name the lock x{name};")
+            with refused if is_refused else contextlib.nullcontext():
+                client.lock(lock + name).acquire().release()
+    assert not caplog.records
 
 
 @pytest.mark.installed
