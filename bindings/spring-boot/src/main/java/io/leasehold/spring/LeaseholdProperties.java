@@ -166,7 +166,7 @@ class LeaseholdProperties {
          * layout=shedlock.
          */
         private boolean jdbcNodesUseDbTime;
-        /** Whether no node has one of ShedLock's own providers. This ends the warning about a move from Redis. */
+        /** Whether no node has one of ShedLock's own providers. On Redis, the provider needs this or a prefix. */
         private boolean noOldProvider;
 
         public boolean isRespectPauses() {

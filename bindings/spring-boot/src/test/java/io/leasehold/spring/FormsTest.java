@@ -164,8 +164,12 @@ class FormsTest extends WithContext {
                     () -> forms.permit(CurrentLease::get), () -> forms.all(List.of(1, 2), CurrentLease::get));
             for (Callable<Lease> call : calls) {
                 var transaction = manager.getTransaction(new TransactionTemplate());
-                assertThat(call.call()).isSameAs(call.call()).matches(Lease::isValid);
-                manager.commit(transaction);
+                try {
+                    assertThat(call.call().tokens()).isEqualTo(call.call().tokens());
+                    assertThat(isFree("n:1")).isFalse();
+                } finally {
+                    manager.commit(transaction);
+                }
                 assertThat(isFree("n:1")).isTrue();
             }
         });

@@ -1,6 +1,7 @@
 package io.leasehold.spring;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatNoException;
 
 import io.leasehold.Leasehold;
 import io.leasehold.shedlock.LeaseholdLockProvider;
@@ -9,9 +10,6 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Optional;
-import java.util.logging.Handler;
-import java.util.logging.LogRecord;
-import java.util.logging.Logger;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
@@ -22,6 +20,7 @@ import org.springframework.data.redis.connection.RedisConnectionFactory;
 
 /** New nodes beside old ones that have ShedLock's own Redis provider. */
 class ShedLockRedisTest extends WithContext {
+    private static final String NO_OLD_PROVIDER = "leasehold.shedlock.no-old-provider";
     private static final Duration LONG = Duration.ofMinutes(10);
 
     private static Optional<SimpleLock> lock(LockProvider node, String name, Duration atLeast) {
@@ -29,13 +28,14 @@ class ShedLockRedisTest extends WithContext {
     }
 
     private static ApplicationContextRunner on(RedisServer redis) {
-        return RedisTest.withRedis("host=127.0.0.1", "port=" + redis.port());
+        return RedisTest.withRedis("host=127.0.0.1", "port=" + redis.port())
+                .withPropertyValues(NO_OLD_PROVIDER + "=false");
     }
 
     @Test
     void withTheGuidesPrefixTheyExcludeEachOther() throws Exception {
         String[] properties = GuideTest.blocks("docs/migrating/shedlock.md", "properties").get(0).split("\n");
-        try (RedisServer redis = new RedisServer(directory); Warnings warnings = new Warnings()) {
+        try (RedisServer redis = new RedisServer(directory)) {
             on(redis).withPropertyValues(properties).run(context -> {
                 List<LockProvider> nodes = List.of(context.getBean(LockProvider.class),
                         new RedisLockProvider(context.getBean(RedisConnectionFactory.class)));
@@ -55,73 +55,39 @@ class ShedLockRedisTest extends WithContext {
                     }
                 }
             });
-            assertThat(warnings.take()).isEmpty();
         }
     }
 
     @Test
-    void eachUrlWithWhichBothRunGivesAWarning() throws Exception {
+    void noUrlWithWhichBothWouldRunStarts() throws Exception {
         List<List<String>> setups = List.of(List.of("", ""), List.of("", "job-lock:default"),
                 List.of("prefix=job-lock:", ""), List.of("prefix=job-lock:default", ""),
                 List.of("prefix=job-lock:default:", "shop"), List.of("prefix=job-lock:", "default"));
-        try (RedisServer redis = new RedisServer(directory); Warnings warnings = new Warnings()) {
+        try (RedisServer redis = new RedisServer(directory)) {
             for (List<String> setup : setups) {
-                on(redis).withPropertyValues("leasehold.options=" + setup.get(0), "leasehold.namespace=" + setup.get(1))
-                        .run(context -> {
-                            LockProvider old = new RedisLockProvider(context.getBean(RedisConnectionFactory.class));
-                            SimpleLock held = lock(old, "report", Duration.ZERO).orElseThrow();
-                            Optional<SimpleLock> too =
-                                    lock(context.getBean(LockProvider.class), "report", Duration.ZERO);
-                            assertThat(warnings.take().contains("both run")).as("%s", setup).isEqualTo(too.isPresent());
-                            too.ifPresent(SimpleLock::unlock);
-                            held.unlock();
-                        });
+                ApplicationContextRunner node = on(redis)
+                        .withPropertyValues("leasehold.options=" + setup.get(0), "leasehold.namespace=" + setup.get(1));
+                boolean isRefused = failureOf(node).contains("LH0534");
+                node.withPropertyValues(NO_OLD_PROVIDER + "=true").run(context -> {
+                    LockProvider old = new RedisLockProvider(context.getBean(RedisConnectionFactory.class));
+                    SimpleLock held = lock(old, "report", Duration.ZERO).orElseThrow();
+                    Optional<SimpleLock> too = lock(context.getBean(LockProvider.class), "report", Duration.ZERO);
+                    assertThat(isRefused).as("%s", setup).isEqualTo(too.isPresent());
+                    too.ifPresent(SimpleLock::unlock);
+                    held.unlock();
+                });
             }
             try (Leasehold confirmed = Leasehold.connect(redis.url() + "?prefix=lock:")) {
-                new LeaseholdLockProvider(confirmed);
-                assertThat(warnings.take()).isEmpty();
+                assertThatNoException().isThrownBy(() -> new LeaseholdLockProvider(confirmed));
             }
         }
     }
 
     @Test
     void aPropertySaysThatThereIsNoOldProvider() throws Exception {
-        try (RedisServer redis = new RedisServer(directory); Warnings warnings = new Warnings()) {
-            assertThat(failureOf(on(redis))).isEmpty();
-            String property = "leasehold.shedlock.no-old-provider=true";
-            assertThat(warnings.take()).contains(property);
-            StoreTest.assertShares(on(redis).withPropertyValues(property), redis.url());
-            assertThat(warnings.take()).isEmpty();
-        }
-    }
-
-    /** What the provider logs. */
-    private static final class Warnings extends Handler implements AutoCloseable {
-        private final Logger logger = Logger.getLogger("io.leasehold.shedlock");
-        private final StringBuilder text = new StringBuilder();
-
-        Warnings() {
-            logger.addHandler(this);
-        }
-
-        synchronized String take() {
-            String taken = text.toString();
-            text.setLength(0);
-            return taken;
-        }
-
-        @Override
-        public synchronized void publish(LogRecord record) {
-            text.append(record.getMessage());
-        }
-
-        @Override
-        public void flush() {
-        }
-
-        @Override
-        public void close() {
-            logger.removeHandler(this);
+        try (RedisServer redis = new RedisServer(directory)) {
+            assertThat(failureOf(on(redis))).contains(NO_OLD_PROVIDER + "=true");
+            StoreTest.assertShares(on(redis).withPropertyValues(NO_OLD_PROVIDER + "=true"), redis.url());
         }
     }
 }

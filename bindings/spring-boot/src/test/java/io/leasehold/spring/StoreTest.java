@@ -70,7 +70,7 @@ class StoreTest extends WithContext {
         assertThat(failureOf(unconfigured().withPropertyValues("leasehold.store=reddis"))).contains("must be");
         assertThat(failureOf(application().withPropertyValues("leasehold.store=redis"))).contains("both set");
         assertThat(failureOf(application().withPropertyValues("leasehold.namespace=${STAGE}"))).contains("not set");
-        assertThat(failureOf(application().withPropertyValues("leasehold.ttl=30"))).contains("with a unit");
+        assertThat(failureOf(application().withPropertyValues("leasehold.ttl=30ms"))).contains("from 100ms");
     }
 
     @Test

@@ -15,7 +15,8 @@ import org.springframework.util.ClassUtils;
 @ExtendWith(OutputCaptureExtension.class)
 abstract class WithContext extends WithClients {
     static ApplicationContextRunner unconfigured() {
-        return new ApplicationContextRunner()
+        // The tests have ShedLock on their class path, whose provider does not start on Redis without this.
+        return new ApplicationContextRunner().withPropertyValues("leasehold.shedlock.no-old-provider=true")
                 .withConfiguration(AutoConfigurations.of(LeaseholdAutoConfiguration.class, AopAutoConfiguration.class));
     }
 
