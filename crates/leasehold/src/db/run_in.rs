@@ -356,7 +356,7 @@ impl Lock {
         let lease = if place.is_joined {
             place.enclose(self.acquire_with(Purpose::Joined, Some(wait), false, true)).await?
         } else {
-            self.acquire_within(wait).await?
+            self.acquire_with(Purpose::OwnTransaction, Some(wait), false, true).await?
         };
         run_fenced(lease, self.scope_id(), wait, place, db, work).await
     }
@@ -382,7 +382,7 @@ impl LockAll {
         let leases = if place.is_joined {
             place.enclose(self.acquire_for(Purpose::Joined, wait)).await?
         } else {
-            self.acquire_within(wait).await?
+            self.acquire_for(Purpose::OwnTransaction, wait).await?
         };
         run_fenced(leases, None, wait, place, db, work).await
     }

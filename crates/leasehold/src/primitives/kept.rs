@@ -35,6 +35,8 @@ pub(crate) enum Purpose {
     Plain,
     /// The block of a lock that joins the transaction.
     Joined,
+    /// A lock that begins a transaction on another connection, and ends with that.
+    OwnTransaction,
 }
 
 /// The leases that one transaction needs until it ends.

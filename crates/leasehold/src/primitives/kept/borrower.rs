@@ -188,7 +188,7 @@ impl Borrower {
             acquired.iter().for_each(|lease| self.kept.watch_unfenced(lease));
         }
         let mut state = self.kept.shared.state.lock().ignore_poison();
-        if self.request.is_exclusive {
+        if self.request.is_exclusive && self.purpose != Purpose::OwnTransaction {
             if !acquired.is_empty() {
                 state.machine.acquired(id);
                 state.leases.insert(id, acquired.drain(..).map(Lease::for_lending).collect());

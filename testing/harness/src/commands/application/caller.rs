@@ -206,7 +206,7 @@ impl Caller {
     }
 
     async fn probe(&self, name: &str) -> leasehold::Result<()> {
-        let Some(lease) = self.prober.lock(name).try_acquire().await? else {
+        let Some(lease) = self.prober.lock(name).without_db().try_acquire().await? else {
             self.record("held".to_owned());
             return Ok(());
         };
