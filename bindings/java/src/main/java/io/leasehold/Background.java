@@ -35,7 +35,7 @@ final class Background {
         List.of(Callbacks.class, Errors.class, Grant.class, JobResult.class, LeaseLostException.class,
                 Runner.class, Stops.class, ThreadHolds.class, ConfigException.class, StoreException.class,
                 LeaseLostAfterCommitException.class, ResultFormat.class, RoundTrip.class, Keeper.class,
-                WorkScope.class, Spring.class)
+                WorkScope.class, Spring.class, Lookup.class)
                 .forEach(Class::getNestMembers);
     }
 

@@ -1,6 +1,5 @@
 package io.leasehold;
 
-import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import javax.sql.DataSource;
@@ -88,16 +87,11 @@ public final class DatabaseCall {
         return OwnTransaction.runAlone(source, source.getConnection(), factory, Transaction.Phase.FORGET).number() != 0;
     }
 
-    private void look(Lookup lookup) throws SQLException {
-        Connection connection = ConnectionWait.borrow(source, call.key(), lookup::connectionWait);
-        OwnTransaction.runAlone(source, connection, lookup::transaction, Transaction.Phase.LOOK);
-    }
-
     private <T, E extends Exception> T run(ResultFormat<T> format, DatabaseWork<Lease, ? extends T, E> work)
             throws E, SQLException, InterruptedException {
         call.checkKey(work);
         OwnTransaction.refuseBesideSpring(call.key());
-        Lookup.Start start = Lookup.begin(call, false, this::look);
+        Lookup.Start start = Lookup.begin(call, new Lookup.FromSource(source, call.key()));
         Lease lease = start.lease();
         if (lease == null) {
             return format.decode(call, start.json(), start.text());

@@ -6,7 +6,8 @@ import javax.sql.DataSource;
 
 /**
  * A {@link Job} whose work commits exactly once for each period or key, in a fenced transaction. It is immutable.
- * Effects outside the database can still repeat.
+ * Effects outside the database can still repeat. Its row decides whether it is done, so a job that is skipped also
+ * borrows a connection.
  */
 public final class DatabaseJob {
     private final Job job;

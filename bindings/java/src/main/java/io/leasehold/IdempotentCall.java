@@ -71,7 +71,8 @@ public final class IdempotentCall {
     }
 
     /**
-     * Sets how long the result is kept. A later call does the work again. The default is 24 hours.
+     * Sets how long the result is kept. A later call does the work again. The default is 24 hours, or forever
+     * {@linkplain #in in a database}.
      *
      * @param time the result's lifetime
      * @return a copy with this option
@@ -83,7 +84,8 @@ public final class IdempotentCall {
 
     /**
      * Keeps the result until it is {@linkplain DatabaseCall#forget forgotten}. Only work {@linkplain #in in a database}
-     * can do that, and any other call throws {@link ConfigException}. It replaces {@link #remember}.
+     * can do that, and any other call throws {@link ConfigException}. It replaces {@link #remember}, and the
+     * configuration's {@code once_keep}.
      *
      * @return a copy with this option
      */

@@ -212,7 +212,8 @@ public final class Job {
     }
 
     /**
-     * Sets how long the job stays marked as done. The default is two periods, or 30 days for a key.
+     * Sets how long the job stays marked as done. The default is two periods, or 30 days for a key. The row of a key
+     * {@linkplain #in in a database} is kept forever by default.
      *
      * @param time the marker's lifetime
      * @return a copy with this option
@@ -291,7 +292,8 @@ public final class Job {
      */
     public DatabaseJob in(DataSource dataSource) {
         Arguments.refuseWithoutDb(spec.has(Option.WITHOUT_DB));
-        return new DatabaseJob(SpringJobs.withDatabase(this), Arguments.required(dataSource, "dataSource"), null);
+        Lookup.Reader rows = new Lookup.FromSource(Arguments.required(dataSource, "dataSource"), spec.name());
+        return new DatabaseJob(new Job(spec.withRows(rows)), dataSource, null);
     }
 
     /**
@@ -399,7 +401,7 @@ public final class Job {
 
     private <T, E extends Exception> JobResult<T> runIfBegun(Reply first, Work<T, E> work, BooleanSupplier isCancelled)
             throws E, InterruptedException {
-        Reply reply = first;
+        Reply reply = spec.settle(first);
         while (JobRun.hasBegun(reply)) {
             JobRun run = JobRun.around(reply);
             try {
@@ -426,7 +428,7 @@ public final class Job {
         String message = "attempt " + run.attempt() + " of " + spec.name() + " has failed; standing by for the next";
         Threads.contain(() -> Logs.LOGGER.log(Level.WARNING, message, failure));
         try {
-            Reply reply = standby.get().await();
+            Reply reply = spec.settle(standby.get().await());
             if (reply.flag()) {
                 return Optional.of(reply);
             }

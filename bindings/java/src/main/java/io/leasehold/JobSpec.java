@@ -1,5 +1,6 @@
 package io.leasehold;
 
+import java.sql.SQLException;
 import java.time.Duration;
 import java.time.ZoneId;
 import java.time.ZoneOffset;
@@ -8,12 +9,15 @@ import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
 
-/** The description of a job. {@code job.rs} reads it, with the names of its options. */
-record JobSpec(ClientHandle client, String name, Map<Option, Object> options) {
+/**
+ * The description of a job. {@code job.rs} reads it, with the names of its options. {@code rows} is {@code null} unless
+ * the job's row in a database decides whether it is done.
+ */
+record JobSpec(ClientHandle client, String name, Map<Option, Object> options, Lookup.Reader rows) {
     enum Option {
         PERIOD, KEY, ZONE, ON_FAIL, AFTER, TOLERANCE, WAIT, AT_LEAST, AT_MOST, OVERDUE, REMEMBER, RESPECT_PAUSES,
         STANDBY, RETRIES, RETRY_DELAY, TTL, LOCK_AT_LEAST, NOTE, LISTED, CATCH_UP, SPRING_CRON, STOP_GRACE, DB,
-        SHEDLOCK, VERBATIM, WITHOUT_DB;
+        SHEDLOCK, VERBATIM, WITHOUT_DB, READS_ROWS;
 
         String label() {
             return name().toLowerCase(Locale.ROOT).replace('_', ' ');
@@ -21,7 +25,7 @@ record JobSpec(ClientHandle client, String name, Map<Option, Object> options) {
     }
 
     JobSpec(ClientHandle client, String name) {
-        this(client, Arguments.required(name, "name"), Map.of());
+        this(client, Arguments.required(name, "name"), Map.of(), null);
     }
 
     JobSpec with(Option option, Duration time) {
@@ -47,6 +51,10 @@ record JobSpec(ClientHandle client, String name, Map<Option, Object> options) {
         return set(option, count);
     }
 
+    JobSpec withRows(Lookup.Reader reader) {
+        return new JobSpec(client, name, options, reader).with(Option.DB, true);
+    }
+
     boolean has(Option option) {
         return options.containsKey(option);
     }
@@ -55,19 +63,32 @@ record JobSpec(ClientHandle client, String name, Map<Option, Object> options) {
         return set(Option.ZONE, zoneName(Arguments.required(zone, "zone")));
     }
 
-    /** Starts a call whose result is a flag, and then a lease if that is set or else a skip. */
+    /** Starts a call whose {@linkplain #settle settled} result is a flag, and then a lease or else a skip. */
     Call begin() {
         if (options.get(Option.KEY) instanceof String key && !has(Option.VERBATIM)) {
             Keys.check(key, "the job " + Request.wellFormed(name));
         }
         checkZoneOnce();
-        return client.call(Native::beginJob, request());
+        if (rows == null) {
+            return client.call(Native::beginJob, request());
+        }
+        return client.call(Native::beginJobIn, request().flag(rows.isJoined()));
+    }
+
+    /** Reads the job's row as often as the engine asks. {@link DatabaseJob} declares the {@link SQLException}. */
+    Reply settle(Reply reply) throws InterruptedException {
+        try {
+            return Lookup.settle(reply, client.settings(), rows);
+        } catch (SQLException failure) {
+            throw Runner.<RuntimeException>undeclared(failure);
+        }
     }
 
     /** Creates the job's native schedule, checks the login, and returns the schedule's handle. */
     long newSchedule() {
         checkZoneOnce();
-        long schedule = client.invoke(Native::newSchedule, request()).number();
+        JobSpec sent = rows == null ? this : with(Option.READS_ROWS, true);
+        long schedule = client.invoke(Native::newSchedule, sent.request()).number();
         new Call(Native::checkSchedule, schedule).awaitUninterruptibly();
         return schedule;
     }
@@ -110,7 +131,7 @@ record JobSpec(ClientHandle client, String name, Map<Option, Object> options) {
         Map<Option, Object> changed = new EnumMap<>(Option.class);
         changed.putAll(options);
         changed.put(option, value);
-        return new JobSpec(client, name, changed);
+        return new JobSpec(client, name, changed, rows);
     }
 
     private Request request() {

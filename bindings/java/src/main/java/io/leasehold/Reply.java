@@ -46,6 +46,11 @@ final class Reply {
         return bytes.getLong();
     }
 
+    /** Returns the next number, and leaves it to be read. */
+    long peekNumber() {
+        return bytes.getLong(bytes.position());
+    }
+
     boolean flag() {
         return number() != 0;
     }

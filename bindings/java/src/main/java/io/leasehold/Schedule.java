@@ -23,6 +23,8 @@ public final class Schedule implements AutoCloseable {
     private final String name;
     private final ClientSettings client;
     private final long handle;
+    /** It is {@code null} for a job without {@code db}. */
+    private final Lookup.Reader rows;
     private final Job.Work<?, ? extends Exception> work;
     /** Passes a failure on, and returns whether its stack trace is then somebody else's to log. */
     private final Predicate<Throwable> reporter;
@@ -42,6 +44,7 @@ public final class Schedule implements AutoCloseable {
         this.reporter = reporter;
         name = spec.name();
         client = spec.client().settings();
+        rows = spec.rows();
         stopGrace = spec.stopGrace().orElse(DEFAULT_STOP_GRACE);
         handle = spec.newSchedule();
     }
@@ -138,6 +141,10 @@ public final class Schedule implements AutoCloseable {
     }
 
     private void receive(Reply reply, Throwable error) {
+        if (error == null && Lookup.isAskedBy(reply)) {
+            Threads.runWith(loader, () -> look(new Lookup(reply)));
+            return;
+        }
         if (error == null && JobRun.hasBegun(reply)) {
             Threads.runWith(loader, () -> perform(reply));
             return;
@@ -148,6 +155,20 @@ public final class Schedule implements AutoCloseable {
         stop();
         LiveSchedules.remove(this);
         ended.countDown();
+    }
+
+    /** After a failure, the engine waits for a while, and asks again. */
+    private void look(Lookup lookup) {
+        try {
+            rows.read(lookup);
+        } catch (Throwable failure) {
+            log("the schedule of " + name + " cannot read whether the job is done", failure);
+        }
+        Call.async(() -> lookup.goOn(client), Function.identity(), Lease::discardUnread)
+                .whenCompleteAsync((reply, error) -> {
+                    lookup.end();
+                    receive(reply, error);
+                }, Callbacks::execute);
     }
 
     private void perform(Reply reply) {

@@ -45,6 +45,17 @@ public final class SpringJobs {
     }
 
     /**
+     * Like {@link #withDatabase(Job)}, and lets the job's row decide whether it is done.
+     *
+     * @param job the job
+     * @param route leads to its database; a schedule uses it on a thread of its own
+     * @return a copy with this option
+     */
+    public static Job withDatabase(Job job, SpringWork.Route route) {
+        return new Job(job.spec().withRows(new Lookup.ThroughSpring(route)));
+    }
+
+    /**
      * Makes a run count as failed even if its work returns.
      *
      * @param run the run

@@ -26,7 +26,7 @@ public final class SpringWork {
     public record Begun(SpringWork work, Object result) {
     }
 
-    /** Reads the row of an idempotent call without its lease. */
+    /** Reads the row of a call or a job without its lease. */
     @FunctionalInterface
     public interface Look {
         /**
@@ -38,7 +38,7 @@ public final class SpringWork {
         void on(Connection connection) throws SQLException;
     }
 
-    /** The way from an idempotent call to its database, before its transaction has begun. */
+    /** The way from a call or a job to its database, before its transaction has begun. */
     public interface Route {
         /** {@return whether the call must read its row under its lease, as it does in a transaction that is open} */
         boolean isJoined();
@@ -105,16 +105,7 @@ public final class SpringWork {
             throws InterruptedException, SQLException {
         ResultFormat<Object> format = codec == null ? ResultFormat.text() : ResultFormat.json(codec);
         call.checkKey(call);
-        Lookup.Start start = Lookup.begin(call, route.isJoined(), lookup -> route.lend(connection -> {
-            Transaction look = lookup.transaction(connection, Transaction.Boundaries.JOINED);
-            try {
-                look.run(Transaction.Phase.LOOK);
-            } finally {
-                if (!look.end()) {
-                    Connections.discard(connection);
-                }
-            }
-        }));
+        Lookup.Start start = Lookup.begin(call, new Lookup.ThroughSpring(route));
         if (start.lease() == null) {
             return new Begun(null, format.decode(call, start.json(), start.text()));
         }
