@@ -78,11 +78,11 @@ pub fn blockers(dialect: Dialect) -> Option<&'static str> {
     }
 }
 
-/// The isolation level of a session of MySQL or MariaDB. Each server runs only the comment for its own name of the variable:
-/// MariaDB has renamed it in 11.1, where the older name becomes an alias. A `#` cannot hide that name, because mysql2 refuses
-/// to fill in the placeholders behind such a comment.
-pub(super) const MYSQL_ISOLATION: &str = "\
-CAST((SELECT @@session. /*!50720 transaction_isolation */ /*M!110100 transaction_isolation AS */ /*M! tx_isolation */) AS CHAR)";
+/// The isolation level of a session of MySQL or MariaDB. Only MariaDB runs the comment, which has its own name of the variable
+/// and makes MySQL's name an alias. Druid's wall refuses a comment that begins with `/*!`, and mysql2 fills in no placeholder
+/// behind a `#`.
+pub(super) const MYSQL_ISOLATION: &str =
+    "CAST((SELECT @@session. /*M! tx_isolation AS */ transaction_isolation) AS CHAR)";
 /// The level at which MySQL goes on reading the data of a transaction's first read, and reports no conflict.
 pub(super) const MYSQL_SNAPSHOT_LEVEL: &str = "REPEATABLE-READ";
 
