@@ -6,6 +6,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.zaxxer.hikari.HikariDataSource;
 import io.leasehold.Lease;
+import io.leasehold.ResultUnavailableException;
 import io.leasehold.support.Await;
 import io.leasehold.support.Warnings;
 import jakarta.persistence.Column;
@@ -88,14 +89,15 @@ class JpaTest extends WithLedger {
             assertThatThrownBy(() -> cards.issue(1, "too long")).isInstanceOf(DataAccessException.class);
             inTransaction(false, () -> cards.issue(1, "0000"));
             assertThat(cards.issue(1, "1234").pin).isEqualTo("1234");
-            assertThat(cards.issue(1, "9999").id).isEqualTo(1);
+            assertThatThrownBy(() -> cards.issue(1, "9999")).isInstanceOf(ResultUnavailableException.class);
             assertThat(jdbc.queryForList("SELECT pin FROM card", String.class)).containsExactly("1234");
-            assertThat(other.idempotent("issue:1").run(lease -> "unmarked")).isEqualTo("{\"id\":1}");
+            assertThatThrownBy(() -> other.idempotent("issue:1").run(lease -> "unmarked"))
+                    .isInstanceOf(ResultUnavailableException.class);
             if (kind.equals("mysql")) {
                 assertThat(jdbc.queryForObject("SELECT @@wait_timeout - @@global.wait_timeout", Long.class)).isZero();
             }
         });
-        assertThat(warnings.contain("without the ignored fields of its entity")).isTrue();
+        assertThat(warnings.contain("LH0521")).isTrue();
         assertThat(output).doesNotContain("LH0547");
     }
 

@@ -69,7 +69,7 @@ class TestContextsTest extends WithContext {
     static class Excluded {
     }
 
-    @SpringBootTest(classes = {Service.class, TransactionTest.Enabled.class, TransactionTest.Database.class})
+    @SpringBootTest(classes = {Service.class, TransactionTest.Database.class})
     @Transactional
     static class RolledBack {
         void test() {
