@@ -1,16 +1,22 @@
 package io.leasehold;
 
+import java.security.ProtectionDomain;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
+import java.util.stream.Stream;
 
 /**
  * Reports a mistake in the application. The engine's {@code mistakes/catalogue.rs} has the names, texts and details,
  * and the engine decides between a warning and an error. This is public only for the starter, and may change.
  */
 public final class Mistakes {
+    private static final List<ProtectionDomain> OWN_JARS =
+            Stream.concat(Stream.of(Mistakes.class), Spring.find("io.leasehold.spring.Locked").stream())
+                    .map(Class::getProtectionDomain).toList();
+
     private Mistakes() {
     }
 
@@ -75,6 +81,13 @@ public final class Mistakes {
         return (user instanceof Job job ? job.spec().client() : ((IdempotentCall) user).client()).isStrict();
     }
 
+    /** {@return the application's line of code that this thread is running} */
+    public static String callerPlace() {
+        return StackWalker.getInstance(StackWalker.Option.RETAIN_CLASS_REFERENCE).walk(frames -> frames
+                .filter(frame -> isApplication(frame.getDeclaringClass())).findFirst().map(Object::toString)
+                .orElse("an unknown place"));
+    }
+
     /** Logs a mistake, or throws if it is a refusal or the client has {@code strict}. */
     static void before(String mistake, boolean isStrict, String place, Map<String, String> details) {
         report(mistake, Moment.BEFORE, isStrict, place, details).ifPresent(Logs::warn);
@@ -87,16 +100,14 @@ public final class Mistakes {
 
     /** Reports a mistake at the application's current line, which becomes the detail "at". */
     static void atCaller(String mistake, Moment moment, boolean isStrict, Map<String, String> details) {
-        String place = StackWalker.getInstance(StackWalker.Option.RETAIN_CLASS_REFERENCE).walk(frames -> frames
-                .filter(frame -> isApplication(frame.getDeclaringClass())).findFirst().map(Object::toString)
-                .orElse("an unknown place"));
+        String place = callerPlace();
         Map<String, String> located = new HashMap<>(details);
         located.put("at", place);
         report(mistake, moment, isStrict, place, located).ifPresent(Logs::warn);
     }
 
     private static boolean isApplication(Class<?> type) {
-        return type.getProtectionDomain() != Mistakes.class.getProtectionDomain()
+        return !OWN_JARS.contains(type.getProtectionDomain()) && !type.getName().contains("$$SpringCGLIB")
                 && !type.getName().matches("(java|jdk|org\\.springframework)\\..*");
     }
 }

@@ -48,11 +48,11 @@ record AdviceChain(List<Advisor> advisors, boolean isComplete) {
         return advisors.stream().dropWhile(isOuter.negate()).skip(1).toList();
     }
 
-    private static boolean isTransactional(Advisor advisor) {
+    static boolean isTransactional(Advisor advisor) {
         return advisor.getAdvice() instanceof TransactionInterceptor;
     }
 
-    private static boolean isOfApplication(Advisor advisor) {
+    static boolean isOfApplication(Advisor advisor) {
         Class<?> type = advisor.getAdvice().getClass();
         if (isTransactional(advisor) || type.getProtectionDomain() == AdviceChain.class.getProtectionDomain()) {
             return false;

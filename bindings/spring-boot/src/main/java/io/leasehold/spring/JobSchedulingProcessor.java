@@ -132,7 +132,8 @@ final class JobSchedulingProcessor extends ScheduledAnnotationBeanPostProcessor 
                         "cause", job.title() + " runs on a thread of its own", "advice", "remove that attribute"));
             }
             FailureReporter reporter = new FailureReporter(registrar::getScheduler, scheduled.scheduler());
-            jobs.addCron(task, cron, zone(scheduled), reporter);
+            jobs.addCron(task, cron, zone(scheduled), reporter,
+                    job.db().map(db -> new ScheduleRoute(job.title(), bean, invocable)));
             return placeholder;
         } catch (IllegalArgumentException error) {
             throw new IllegalStateException(job.title() + ": " + error.getMessage(), error);

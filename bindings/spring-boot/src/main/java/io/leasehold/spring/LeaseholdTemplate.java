@@ -6,6 +6,7 @@ import io.leasehold.JobResult;
 import io.leasehold.JobRun;
 import io.leasehold.JsonCodec;
 import io.leasehold.LeaseLock;
+import io.leasehold.Mistakes;
 import io.leasehold.Schedule;
 import io.leasehold.SpringJobs;
 import io.leasehold.SpringLocks;
@@ -132,7 +133,7 @@ public final class LeaseholdTemplate {
         Assert.notNull(lock, "lock must not be null");
         Assert.notNull(wait, "wait must not be null");
         Assert.notNull(work, "work must not be null");
-        String title = TITLE + Callers.place();
+        String title = TITLE + Mistakes.callerPlace();
         Set<String> names = new LinkedHashSet<>(SpringLocks.namesForDatabase(lock));
         LockUse use = new LockUse(title, Access.EXCLUSIVE, LockedMethod.Busy.THROW, false, Optional.of(db), false);
         LockRequest request = new LockRequest(use, names, lock, wait);
@@ -154,10 +155,11 @@ public final class LeaseholdTemplate {
     public <T, E extends Exception> JobResult<T> run(Job job, Job.Work<T, E> work) throws E {
         Assert.notNull(job, "job must not be null");
         Assert.notNull(work, "work must not be null");
-        String title = TITLE + Callers.place();
+        String title = TITLE + Mistakes.callerPlace();
         EventLoops.warnIfBlocked(title, job);
+        Job routed = SpringJobs.withDatabase(job, proxy.route(title, Transactions.isActive() && !db.isAlwaysNew()));
         MethodInterceptor advice = invocation -> {
-            JobResult<Object> result = SpringJobs.withDatabase(job).run(run -> attempt(title, run, invocation));
+            JobResult<Object> result = routed.run(run -> attempt(title, run, invocation));
             return result instanceof JobResult.Ran<Object> ran ? ran.value() : result;
         };
         return this.<JobResult<T>, E>execute(title, advice, () -> perform(work));
@@ -173,8 +175,8 @@ public final class LeaseholdTemplate {
     public Schedule schedule(Job job, Job.Work<?, ? extends Exception> work) {
         Assert.notNull(job, "job must not be null");
         Assert.notNull(work, "work must not be null");
-        String title = TITLE + Callers.place();
-        return SpringJobs.withDatabase(job)
+        String title = TITLE + Mistakes.callerPlace();
+        return SpringJobs.withDatabase(job, proxy.route(title, false))
                 .schedule(run -> proxy.run(invocation -> attempt(title, run, invocation), () -> perform(work)));
     }
 
@@ -182,7 +184,7 @@ public final class LeaseholdTemplate {
             IdempotentCall call, JsonCodec<Object> codec, IdempotentCall.Work<? extends T, E> work) throws E {
         Assert.notNull(call, "call must not be null");
         Assert.notNull(work, "work must not be null");
-        String title = TITLE + Callers.place();
+        String title = TITLE + Mistakes.callerPlace();
         EventLoops.warnIfBlocked(title, call);
         IdempotentCall described = SpringWork.describe(call, title, null);
         MethodInterceptor advice = invocation -> {

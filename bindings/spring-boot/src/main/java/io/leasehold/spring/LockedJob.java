@@ -137,7 +137,8 @@ public @interface LockedJob {
     /**
      * {@return whether a run is fenced and recorded in the method's own transaction, so that it commits exactly once}
      * It needs {@code @Transactional}, the {@link io.leasehold.DoneTable} and the table of {@link io.leasehold.Fence}.
-     * Any exception then rolls back.
+     * Any exception then rolls back. The row decides whether a period is done, so tenants with their own tables each
+     * run it.
      */
     boolean db() default false;
 

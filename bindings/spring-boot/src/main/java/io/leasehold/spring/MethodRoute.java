@@ -48,19 +48,24 @@ final class MethodRoute implements SpringWork.Route {
             return;
         }
         try {
-            advice.invoke(new Replacement(invocation, () -> Statements.run(title, () -> {
-                BoundConnection bound = BoundConnection.current(title);
-                look.on(bound.connection());
-                if (bound.status().isNewTransaction()) {
-                    // A committed read could conflict at SERIALIZABLE, and Spring's rollback would detach entities.
-                    bound.connection().rollback();
-                }
-            })));
+            advice.invoke(new Replacement(invocation, () -> lookInTransaction(title, look)));
         } catch (RuntimeException | Error failure) {
             throw failure;
         } catch (Throwable failure) {
             throw new UndeclaredThrowableException(failure);
         }
+    }
+
+    /** Reads a row on the connection of the transaction advice that is running. */
+    static void lookInTransaction(String title, SpringWork.Look look) {
+        Statements.run(title, () -> {
+            BoundConnection bound = BoundConnection.current(title);
+            look.on(bound.connection());
+            if (bound.status().isNewTransaction()) {
+                // A committed read could conflict at SERIALIZABLE, and Spring's rollback would detach entities.
+                bound.connection().rollback();
+            }
+        });
     }
 
     /** A call of the method that runs other code instead. */

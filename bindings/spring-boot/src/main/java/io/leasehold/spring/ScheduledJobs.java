@@ -4,12 +4,14 @@ import io.leasehold.Job;
 import io.leasehold.LeaseholdException;
 import io.leasehold.Schedule;
 import io.leasehold.SpringJobs;
+import io.leasehold.SpringWork;
 import java.time.Duration;
 import java.time.ZoneId;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.function.Consumer;
 import java.util.function.Predicate;
 import org.apache.commons.logging.Log;
@@ -51,7 +53,8 @@ final class ScheduledJobs implements SmartLifecycle, SmartApplicationListener {
     private record Owner(JobMethod method, Object bean) {
     }
 
-    private record Cron(MethodTask task, String expression, ZoneId zone, FailureReporter reporter) {
+    private record Cron(MethodTask task, String expression, ZoneId zone, FailureReporter reporter,
+            Optional<SpringWork.Route> route) {
     }
 
     private record Started(MethodTask task, Schedule schedule) {
@@ -72,8 +75,10 @@ final class ScheduledJobs implements SmartLifecycle, SmartApplicationListener {
         }
     }
 
-    synchronized void addCron(MethodTask task, String expression, ZoneId zone, FailureReporter reporter) {
-        Cron cron = new Cron(task, expression, zone, reporter);
+    /** A job with {@code db} has a {@code route} to its database. */
+    synchronized void addCron(MethodTask task, String expression, ZoneId zone, FailureReporter reporter,
+            Optional<SpringWork.Route> route) {
+        Cron cron = new Cron(task, expression, zone, reporter, route);
         if (isRefreshed) {
             beginOrCheck(cron);
         }
@@ -202,7 +207,8 @@ final class ScheduledJobs implements SmartLifecycle, SmartApplicationListener {
         JobMethod method = cron.task().method();
         try {
             Job plain = withDefaultGrace(context.getBean(JobAdvisor.class).job(method));
-            action.accept(SpringJobs.withCron(method.withCronOptions(plain).zone(cron.zone()), cron.expression()));
+            Job routed = cron.route().map(route -> SpringJobs.withDatabase(plain, route)).orElse(plain);
+            action.accept(SpringJobs.withCron(method.withCronOptions(routed).zone(cron.zone()), cron.expression()));
         } catch (LeaseholdException | IllegalArgumentException error) {
             throw new IllegalStateException(method.title() + ": " + error.getMessage(), error);
         }

@@ -1,5 +1,6 @@
 package io.leasehold.spring;
 
+import io.leasehold.SpringWork;
 import java.util.List;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
@@ -39,6 +40,24 @@ final class TemplateProxy {
 
     TransactionInterceptor transactionAdvice() {
         return transactionAdvice;
+    }
+
+    /** Returns the way to a job's row. {@code isJoined} says that the job's work would join an open transaction. */
+    SpringWork.Route route(String title, boolean isJoined) {
+        return new SpringWork.Route() {
+            @Override
+            public boolean isJoined() {
+                return isJoined;
+            }
+
+            @Override
+            public void lend(SpringWork.Look look) {
+                Runnable read = () -> MethodRoute.lookInTransaction(title, look);
+                ProxyFactory factory = new ProxyFactory(Runnable.class, transactionAdvice);
+                factory.setTarget(read);
+                ((Runnable) factory.getProxy(Target.class.getClassLoader())).run();
+            }
+        };
     }
 
     Object run(MethodInterceptor leaseAdvice, Body work) throws Exception {

@@ -2,6 +2,7 @@ package io.leasehold.spring;
 
 import io.leasehold.FenceObserver;
 import io.leasehold.Lease;
+import io.leasehold.Mistakes;
 import io.leasehold.SpringWork;
 import java.sql.Connection;
 import java.util.Optional;
@@ -41,7 +42,7 @@ public final class TransactionFences implements FenceObserver {
             earlier.run();
         }
         AtomicReference<LoadedObjects> watched =
-                new AtomicReference<>(LoadedObjects.watch("the fence at " + Callers.place()));
+                new AtomicReference<>(LoadedObjects.watch("the fence at " + Mistakes.callerPlace()));
         Runnable end = () -> {
             try (LoadedObjects loaded = watched.getAndSet(null)) {
                 if (loaded != null) {

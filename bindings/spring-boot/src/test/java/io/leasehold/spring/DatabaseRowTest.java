@@ -13,10 +13,12 @@ import org.aopalliance.intercept.MethodInterceptor;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.support.DefaultPointcutAdvisor;
 import org.springframework.aop.support.annotation.AnnotationMatchingPointcut;
 import org.springframework.beans.factory.config.BeanDefinition;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.lookup.AbstractRoutingDataSource;
 import org.springframework.orm.jpa.persistenceunit.PersistenceManagedTypes;
@@ -35,7 +37,7 @@ class DatabaseRowTest extends WithLedger {
 
     @Transactional
     static class Archive {
-        @Idempotent(value = "'pay'", db = true, remember = " Forever ", note = "${note:a payment}")
+        @Idempotent(value = "'pay'", db = true, remember = "${remember:}", note = "${note:a payment}")
         public String pay(Callable<String> work) throws Exception {
             return work.call();
         }
@@ -47,9 +49,11 @@ class DatabaseRowTest extends WithLedger {
         }
     }
 
-    @Test
-    void aCallHasANoteAndIsRememberedForEver() throws Exception {
-        run("postgres", application(Jdbc.class, Archive.class), () -> inTransaction(true, () -> {
+    @ParameterizedTest
+    @ValueSource(strings = {"", "Forever"})
+    void aCallHasANoteAndIsRememberedForEver(String remember) throws Exception {
+        ApplicationContextRunner node = application(Jdbc.class, Archive.class);
+        run("postgres", node.withPropertyValues("remember=" + remember), () -> inTransaction(true, () -> {
             Archive archive = context.getBean(Archive.class);
             assertThat(archive.pay(this::book)).isEqualTo(archive.pay(this::book));
             assertThat(other.inspect("pay").holders().get(0).note()).contains("a payment");
