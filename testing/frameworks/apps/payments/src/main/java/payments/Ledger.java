@@ -24,7 +24,7 @@ public class Ledger {
         return insert(payment, pause);
     }
 
-    @Idempotent(value = "'payment:' + #payment", ttl = "${TTL}", verbatim = true)
+    @Idempotent(value = "'payment:' + #payment", ttl = "${TTL}", verbatim = true, withoutDb = true)
     @Transactional
     public String bookWithoutDb(String payment, String pause) throws IOException, InterruptedException {
         return insert(payment, pause);
