@@ -3,7 +3,6 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import type { Connection } from "./connection";
 import { currentWork, type WorkInContext } from "./db/work-context";
 import { log } from "./log";
 import { type Reply, Request } from "./message";
@@ -40,7 +39,10 @@ let runningWithoutDb = 0;
  * Runs the work of a call or job without `db`. `strict` throws nothing in it, because the retry would repeat its effects.
  * @internal
  */
-export function runWithoutDb<T>(client: Connection, work: () => T | PromiseLike<T>): T | PromiseLike<T> {
+export function runWithoutDb<T>(
+  client: { readonly isStrict: boolean },
+  work: () => T | PromiseLike<T>,
+): T | PromiseLike<T> {
   return client.isStrict ? trackWithoutDb(work) : work();
 }
 

@@ -2,29 +2,30 @@
 
 use std::time::Duration;
 
-use leasehold_core::{Result, Token};
+use leasehold_core::{LockName, Result};
 use leasehold_fence::work::{Contention, Database, Placeholders, Row, RowAccess, RowKey, Schema, Stop};
 
 use super::guard::connection_wait;
 use super::holder::{key_text, remembered_by_job};
 use super::tenant;
-use crate::config::Wait;
 use crate::jobs::run::row_questions::{Occasion, RowQuery, RowState};
-use crate::jobs::run::spec::Runner;
 use crate::markers;
 
 impl RowQuery {
     /// Prepares the access to the row.
     pub(crate) fn access(&self, placeholders: Placeholders) -> Result<RowAccess> {
-        let name = key_text(self.spec.full_name(&self.client)?.as_str())?;
-        let slot = key_text(self.spec.slot().map_or("", |slot| slot.key()))?;
+        let name = key_text(self.full_name()?.as_str())?;
+        let slot = key_text(&self.slot)?;
         Ok(RowAccess::new(RowKey { name, slot, keep: Duration::ZERO }, placeholders, self.is_joined))
     }
 
     /// Returns how long the read may wait for a connection of a pool.
     pub(crate) fn connection_wait(&self) -> Duration {
-        let wait = if let Some(Wait::For(wait)) = self.spec.settings().wait { Some(wait) } else { None };
-        connection_wait(wait, Duration::ZERO)
+        connection_wait(self.wait, Duration::ZERO)
+    }
+
+    fn full_name(&self) -> Result<LockName> {
+        Ok(self.name.within(self.client.namespace())?)
     }
 
     /// Reads the state of the row. `mapped` is the schema that an ORM maps the work's tables to.
@@ -53,18 +54,15 @@ impl RowQuery {
                 return Ok(undone);
             }
             let schema = mapped.or(row.schema.as_ref());
-            tenant::check_row(self.spec.name().as_str(), &row, schema).map_err(Stop::Refused)?;
+            tenant::check_row(self.name.as_str(), &row, schema).map_err(Stop::Refused)?;
             return Ok(RowState::Done(remembered_by_job(row.result)));
         }
     }
 
     /// Returns the slot of the job's own row, if this one is for another period with the same key.
     fn slot_beside(&self, row: &Row) -> Result<Option<String>> {
-        let Self { client, spec, .. } = self;
-        // The key does not depend on the token.
-        let Some(token) = Token::new(1) else { return Ok(None) };
-        let marker = spec.slot_marker(client, &Runner::of(client, token, Duration::ZERO), None, None)?;
-        let beside = marker.and_then(|marker| marker.key_beside(&row.result, client.clock().wall_micros()));
+        let now = self.client.clock().wall_micros();
+        let beside = self.marker.as_ref().and_then(|marker| marker.key_beside(&row.result, now));
         Ok(beside.as_deref().map(key_text).transpose()?.filter(|slot| *slot != row.slot))
     }
 
@@ -72,6 +70,6 @@ impl RowQuery {
         if matches!(&self.occasion, Occasion::Marked(run) if *run == row.run) {
             return Ok(false);
         }
-        Box::pin(markers::is_forgotten(&self.client, &self.spec.full_name(&self.client)?, &row.run)).await
+        Box::pin(markers::is_forgotten(&self.client, &self.full_name()?, &row.run)).await
     }
 }

@@ -6,18 +6,18 @@ use std::future::poll_fn;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use leasehold_core::poison::IgnorePoison as _;
-use leasehold_core::{Code, ConfigError, Marker, Result};
+use leasehold_core::{Code, ConfigError, LockName, Marker, Result};
 use tokio::sync::oneshot;
 
-use super::spec::RunSpec;
 use crate::client::Leasehold;
 use crate::jobs::facts::attempts::StoredAttempt;
 use crate::jobs::facts::read::Facts;
 use crate::jobs::outcome::AttemptEnd;
-use crate::markers::{self, PeriodSlot, Relation};
+use crate::markers::{self, PeriodSlot, Relation, SlotMarker};
 
 /// What the caller's database has for the slot of a run.
 #[derive(Debug, Clone)]
@@ -46,7 +46,14 @@ pub(crate) enum Occasion {
 #[derive(Debug, Clone)]
 pub(crate) struct RowQuery {
     pub(crate) client: Leasehold,
-    pub(crate) spec: Arc<RunSpec>,
+    /// The job's name, without its namespace.
+    pub(crate) name: LockName,
+    /// The key of the run's slot.
+    pub(crate) slot: String,
+    /// The marker that its success would write.
+    pub(crate) marker: Option<SlotMarker>,
+    /// How long the job waits for its lock, if that has a limit.
+    pub(crate) wait: Option<Duration>,
     pub(crate) occasion: Occasion,
     /// Whether the connection has an open transaction.
     pub(crate) is_joined: bool,
@@ -69,7 +76,7 @@ impl Question {
 /// Passes the questions of one caller's runs to that caller.
 #[derive(Debug)]
 pub(crate) struct Questions {
-    is_joined: bool,
+    pub(super) is_joined: bool,
     asked: Mutex<Option<Question>>,
     /// It is kept here, so that the tries of a scheduler know what its standby has found.
     overruled: Mutex<Option<Overruled>>,
@@ -116,14 +123,7 @@ impl RowCheck {
         Self { questions, slot: slot.key().to_owned() }
     }
 
-    pub(super) async fn ask(
-        &self,
-        client: &Leasehold,
-        spec: &Arc<RunSpec>,
-        occasion: Occasion,
-    ) -> Result<RowState> {
-        let is_joined = self.questions.is_joined;
-        let query = RowQuery { client: client.clone(), spec: spec.clone(), occasion, is_joined };
+    pub(super) async fn ask(&self, query: RowQuery) -> Result<RowState> {
         let (reply, answer) = oneshot::channel();
         *self.questions.asked.lock().ignore_poison() = Some(Question { query, reply });
         let unread =

@@ -11,18 +11,17 @@
 //! | | nothing, inside the caller's transaction | fails |
 //! | in cooldown, and the run has overruled a marker | | fails |
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::{BootTime, Busy, Code, ConfigError, Error, Holder, Marker, Result, Token};
 
 use super::busy::is_dead;
-use super::row_questions::{Occasion, RowCheck, RowState};
+use super::row_questions::{Occasion, RowCheck, RowQuery, RowState};
 use super::skipped::Cause;
-use super::spec::RunSpec;
+use super::spec::{RunSpec, Runner};
 use super::standby::Standby;
 use crate::client::Leasehold;
-use crate::config::exact;
+use crate::config::{Wait, exact};
 use crate::engine::options::jitter;
 use crate::jobs::facts::lock;
 use crate::jobs::facts::statement::RunningWork;
@@ -52,7 +51,7 @@ impl Standby {
             return Ok(false);
         };
         let asked_at = client.clock().now();
-        if let RowState::Done(remembered) = check.ask(client, &self.spec, Occasion::Marked(row)).await? {
+        if let RowState::Done(remembered) = ask(check, client, &self.spec, Occasion::Marked(row)).await? {
             markers::set_remembered(marker, remembered);
             return Ok(false);
         }
@@ -122,7 +121,7 @@ impl SkipReview {
     async fn outwaits(
         &mut self,
         client: &Leasehold,
-        spec: &Arc<RunSpec>,
+        spec: &RunSpec,
         check: &RowCheck,
         busy: &Busy,
     ) -> Result<bool> {
@@ -168,10 +167,10 @@ impl SkipReview {
     async fn outwaits_by_row(
         &mut self,
         client: &Leasehold,
-        spec: &Arc<RunSpec>,
+        spec: &RunSpec,
         check: &RowCheck,
     ) -> Result<bool> {
-        match check.ask(client, spec, Occasion::Busy).await? {
+        match ask(check, client, spec, Occasion::Busy).await? {
             RowState::Done(_) | RowState::Claimed => Ok(false),
             RowState::FileLocked => {
                 pause_briefly(client, &mut self.looks.file_locked, MAX_LOCKED_LOOKS).await
@@ -189,6 +188,23 @@ impl SkipReview {
             }
         }
     }
+}
+
+/// Asks the run's caller what its database has for the slot.
+async fn ask(check: &RowCheck, client: &Leasehold, spec: &RunSpec, occasion: Occasion) -> Result<RowState> {
+    // The marker's key does not depend on the token.
+    let runner = Token::new(1).map(|token| Runner::of(client, token, Duration::ZERO));
+    let marker = runner.map(|runner| spec.slot_marker(client, &runner, None, None)).transpose()?.flatten();
+    let query = RowQuery {
+        client: client.clone(),
+        name: spec.name().clone(),
+        slot: spec.slot().map_or("", |slot| slot.key()).to_owned(),
+        marker,
+        wait: if let Some(Wait::For(wait)) = spec.settings().wait { Some(wait) } else { None },
+        occasion,
+        is_joined: check.questions.is_joined,
+    };
+    check.ask(query).await
 }
 
 /// A job with several locks may have found another of them busy.
