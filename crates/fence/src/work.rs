@@ -15,6 +15,7 @@ mod contention;
 mod transaction;
 
 mod plan;
+mod sharing;
 
 mod done;
 mod fence;

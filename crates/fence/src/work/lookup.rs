@@ -4,7 +4,9 @@ use super::contention::{self, Contention};
 use super::database::{Database, Dialect, StatementKind};
 use super::done::{Row, RowKey};
 use super::failure::{Cause, Fault, Stop};
+use super::schema::Schema;
 use super::session::{Outcome, Session};
+use super::sharing;
 use super::sql::Placeholders;
 
 /// An update, because the released grants do not allow a `DELETE`.
@@ -76,6 +78,24 @@ impl RowAccess {
         let session = &mut Session { database, placeholders: self.placeholders };
         self.is_clean = false;
         let found = contention::of_row(session, &self.key, self.is_joined).await;
+        self.is_clean = found.as_ref().err().is_none_or(is_harmless);
+        found.map_err(Fault::into_stop)
+    }
+
+    /// Returns false if a claim of the row could only be that of another schema, which shares the table. `mapped` is the
+    /// schema that an ORM maps the caller's tables to.
+    ///
+    /// # Errors
+    ///
+    /// If the query fails.
+    pub async fn may_be_own_claim<D: Database>(
+        &mut self,
+        database: &mut D,
+        mapped: Option<&Schema>,
+    ) -> Result<bool, Stop<D::Error>> {
+        let session = &mut Session { database, placeholders: self.placeholders };
+        self.is_clean = false;
+        let found = sharing::may_be_own_claim(session, &self.key, mapped).await;
         self.is_clean = found.as_ref().err().is_none_or(is_harmless);
         found.map_err(Fault::into_stop)
     }

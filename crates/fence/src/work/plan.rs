@@ -48,6 +48,11 @@ pub trait Holder: Sync {
     /// Is told the schema from which the row was claimed. That comes before [`judge`](Self::judge).
     fn note_schema(&self, _schema: &Schema) {}
 
+    /// Returns the work's schema, if other callers must be able to tell that the claim is for that one.
+    fn schema_to_announce(&self) -> Option<&str> {
+        None
+    }
+
     /// Is told that the work has selected another schema than that of its claim. An error rolls the work back.
     fn check_schema_change(&self, _first: &str, _second: &str) -> Result<(), Error> {
         Ok(())

@@ -13,6 +13,7 @@ use super::limits::{self, Limits};
 use super::plan::{Holder, Plan};
 use super::schema::{self, MYSQL_DATABASE};
 use super::session::{Outcome, Session};
+use super::sharing;
 use super::sqlite_file;
 
 /// The result of [`Transaction::open`].
@@ -213,6 +214,9 @@ impl Transaction {
             self.commit(session).await?;
             self.done_by = Some(row.run.clone());
             return Ok(Opened::Done(row));
+        }
+        if let Some((key, schema)) = self.plan.row.as_ref().zip(holder.schema_to_announce()) {
+            sharing::announce(session, key, schema).await?;
         }
         self.check_snapshot(session).await?;
         self.pass_fences(session, limits).await?;

@@ -180,6 +180,13 @@ impl work::Holder for Holder {
         self.schema.get_or_init(|| schema.clone());
     }
 
+    fn schema_to_announce(&self) -> Option<&str> {
+        // A second call waits for the row, but a second job would be skipped.
+        let is_job = self.run.as_ref().is_some_and(|run| run.request.is_none());
+        let schema = self.schema.get()?;
+        if is_job && !schema.has_own_table { Some(&schema.name) } else { None }
+    }
+
     fn check_schema_change(&self, first: &str, second: &str) -> Result<()> {
         if self.key().is_none_or(|key| key.may_name(second)) {
             return Ok(());

@@ -37,7 +37,7 @@ impl RowQuery {
     ) -> Result<RowState, Stop<D::Error>> {
         loop {
             let mut undone = RowState::Missing;
-            if matches!(self.occasion, Occasion::Busy) {
+            if matches!(self.occasion, Occasion::Busy) && access.may_be_own_claim(database, mapped).await? {
                 match access.contention(database).await? {
                     Contention::Claimed => return Ok(RowState::Claimed),
                     Contention::FileLocked => return Ok(RowState::FileLocked),
