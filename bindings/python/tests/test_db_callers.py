@@ -63,15 +63,6 @@ async def test_work_and_its_retry_keep_the_connection_of_the_session_with_its_op
     assert (way.server.effects, way.engine.pool.checkedout()) == (1, 0)
 
 
-@pytest.mark.parametrize(("key", "warnings"), [("pay:1", 1), ("pay:main:1", 0)])
-@on("session-sqlite", "async_session-sqlite")
-async def test_a_key_without_the_translated_schema_warns(way, key, warnings, caplog):
-    shop = Shop(way)
-    await way.result(way.db.connection(execution_options={"schema_translate_map": {None: "main"}}))
-    await way.perform(shop.client.idempotent(key, db=way.db), shop.book)
-    assert caplog.text.count("put the tenant's schema into the key") == warnings
-
-
 @on("session-postgres")
 async def test_a_write_after_failed_work_is_still_refused_and_stays_the_callers(way):
     shop = Shop(way)

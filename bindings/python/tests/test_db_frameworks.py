@@ -3,19 +3,16 @@
 import contextlib
 import copy
 import pickle
-from typing import Annotated
 
 import django.db
-import fastapi
 import pytest
 import sqlalchemy as sa
 import sqlmodel
-from conftest import TIMEOUT, output
+from conftest import output
 from databases import EFFECT, on, tenants
 from databases import way as way
 from fastapi.encoders import jsonable_encoder
-from fastapi.testclient import TestClient
-from test_db_orm import Bank, Customer, reported
+from test_db_orm import Bank, Customer, refused_with, reported
 
 import leasehold
 
@@ -131,36 +128,92 @@ async def test_strict_refuses_a_write_on_another_connection_even_if_the_work_cat
     assert way.server.effects == 0
 
 
-@pytest.mark.parametrize("is_strict", [False, True])
 @on(*POSTGRES)
-async def test_tenants_that_share_the_table_and_a_key_are_reported(way, name, caplog, is_strict):
-    client = connect(way, is_strict=is_strict)
-
+async def test_a_tenant_that_shares_the_table_does_not_get_another_s_result(way, caplog):
     async def pay(schema, key):
         async with way.transaction():
             await way.execute(f"SET LOCAL search_path = {schema}, public")
-            await way.perform(client.idempotent(key, db=way.db), lambda _: way.execute(EFFECT))
+            await way.perform(connect(way, is_strict=False).idempotent(key, db=way.db), lambda _: way.execute(EFFECT))
 
     with tenants(way.server, "north", "south") as effects:
         way.server.sql("DROP TABLE north.leasehold_done, south.leasehold_done")
-        for schema in ["north", "south"]:
-            await pay(schema, f"{schema}:{name}")
+        for schema, key in [("north", "a"), ("south", "b"), ("north", "a")]:
+            await pay(schema, key)
+        with refused_with("LH0507"):
+            await pay("south", "a")
         assert (effects(), caplog.text) == ([1, 1], "")
-        with reported("LH0507", is_strict, caplog):
-            for schema in ["north", "south"]:
-                await pay(schema, name)
-            await way.until(lambda: "LH0507" in caplog.text)
+
+
+@pytest.mark.parametrize("has_marker", [False, True])
+@on("session-postgres", "async_session-postgres", "core-postgres", "session-mysql", "session-sqlite")
+async def test_nor_does_a_tenant_of_schema_translate_map(way, caplog, has_marker):
+    first = connect(way)
+
+    async def pay(client, schema):
+        options = {"schema_translate_map": {None: schema}}
+        if isinstance(way.db, sa.Connection):
+            way.db.execution_options(**options)
+        else:
+            getattr(way.engine, "sync_engine", way.engine).update_execution_options(**options)
+        await way.perform(client.idempotent("pay", db=way.db), lambda _: way.execute(EFFECT))
+
+    await pay(first, "north")
+    with refused_with("LH0507"):
+        await pay(first if has_marker else connect(way), "south")
+    await pay(first if has_marker else connect(way), "north")
+    assert (way.server.effects, caplog.text) == (1, "")
 
 
 @on("session-postgres", "async_session-postgres")
-async def test_strict_refuses_a_key_without_the_translated_schema(way):
-    getattr(way.engine, "sync_engine", way.engine).update_execution_options(schema_translate_map={None: "north"})
-    client = connect(way)
-    for _ in range(2):
-        with reported("LH0506", True, None):
-            await way.perform(client.idempotent("pay", db=way.db), lambda _: way.execute(EFFECT))
-    await way.perform(client.idempotent("north:pay", db=way.db), lambda _: way.execute(EFFECT))
+async def test_work_may_choose_its_translated_schema_only_if_its_key_names_that(way):
+    client = connect(way, is_strict=False)
+    insert = sa.Table("effects", sa.MetaData(), sa.Column("id")).insert().values(id=1)
+
+    async def work(lease):
+        await way.result(way.db.execute(insert, execution_options={"schema_translate_map": {None: "north"}}))
+
+    with tenants(way.server, "north") as effects:
+        with refused_with("LH0570"):
+            await way.perform(client.idempotent("pay", db=way.db), work)
+        await way.perform(client.idempotent("north:pay", db=way.db), work)
+        assert effects() == [1]
+
+
+@on(*POSTGRES)
+async def test_work_that_changes_its_search_path_is_rolled_back(way):
+    async def work(lease):
+        await way.execute("SET LOCAL search_path = north, public")
+        await way.execute(EFFECT)
+
+    with tenants(way.server, "north") as effects:
+        way.server.sql("DROP TABLE north.leasehold_done")
+        with refused_with("LH0570"):
+            await way.perform(connect(way, is_strict=False).idempotent("pay", db=way.db), work)
+        assert effects() == [0]
+
+
+@pytest.mark.parametrize("statement", ["TRUNCATE effects", "ALTER TABLE effects FORCE", "LOCK TABLES effects WRITE"])
+@on("django-mysql", "session-mariadb", "async_core-mysql")
+async def test_a_statement_at_which_mysql_would_commit_is_not_sent(way, statement):
+    async def work(lease):
+        await way.execute(EFFECT)
+        await way.execute(statement)
+
+    way.server.sql(EFFECT)
+    with refused_with("LH0568"):
+        await way.perform(connect(way, is_strict=False).idempotent("pay", db=way.db), work)
     assert way.server.effects == 1
+
+
+@on("django-postgres", "session-postgres")
+async def test_a_commit_after_the_body_of_a_function_is_not_sent(way):
+    async def work(lease):
+        await way.execute(EFFECT)
+        await way.execute("CREATE FUNCTION pg_temp.one() RETURNS integer AS $$ SELECT 1; $$ LANGUAGE sql; COMMIT")
+
+    with refused_with("LH0062"):
+        await way.perform(connect(way, is_strict=False).idempotent("pay", db=way.db), work)
+    assert way.server.effects == 0
 
 
 @pytest.mark.parametrize("next_step", ["commit", "statement", "rollback"])
@@ -208,39 +261,6 @@ async def test_shared_locks_end_before_the_commit_without_a_warning(way, caplog)
     async with way.transaction():
         await work()
     assert (way.server.effects, caplog.text) == (2, "")
-
-
-@on(*POSTGRES)
-async def test_strict_refuses_a_lock_without_db_in_a_transaction_before_its_block(way):
-    client = connect(way)
-    entered = []
-    with reported("LH0541", True, None):
-        async with way.transaction(), way.enter(client.lock("stock")):
-            entered.append(True)
-    async with way.enter(client.lock("stock", wait=0)), way.transaction():
-        await way.execute(EFFECT)
-    assert (entered, way.server.effects) == ([], 1)
-
-
-@on("session-postgres")
-async def test_strict_rolls_back_a_lock_without_db_in_the_transaction_of_a_fastapi_dependency(way):
-    client = connect(way)
-    app = fastapi.FastAPI()
-
-    def open_session():
-        with way.db.begin():
-            yield way.db
-
-    @app.post("/")
-    def book(session: Annotated[sa.orm.Session, fastapi.Depends(open_session, scope="function")]):
-        with client.lock("stock"):
-            session.execute(sa.text(EFFECT))
-
-    with reported("LH0541", True, None):
-        TestClient(app).post("/")
-    assert way.server.effects == 0
-    with client.lock("stock", wait=TIMEOUT):
-        pass
 
 
 @on("session-mysql", "async_session-mariadb")

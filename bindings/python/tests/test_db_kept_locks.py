@@ -8,7 +8,6 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import until
 from databases import ASYNC_DRIVERS, KINDS, each, on
 from databases import way as way
 from test_db import refused
@@ -29,6 +28,10 @@ async def test_calls_that_lock_one_account_lose_no_debit(way, has_db):
     client = way.client("memory:")
 
     async def caller(way, number):
+        if way.server.dialect == "mysql" and not has_db:
+            await way.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
+            await way.result(way.db.commit())
+
         async def work(lease):
             async with way.enter(client.lock("account", db=way.db if has_db else None)):
                 debits = await way.execute("SELECT count(*) FROM effects")
@@ -63,8 +66,7 @@ async def test_exclusive_locks_are_kept_and_the_others_are_not(way, fails, caplo
     with pytest.raises(Failed) if fails else contextlib.nullcontext():
         await shop.pay(work)
     assert (holders(shop), way.server.effects) == ([], 0 if fails else 1)
-    [record] = until(lambda: caplog.records)
-    assert "db" in record.message
+    assert not caplog.records
 
 
 @on("django-postgres", "session-sqlite", "async_session-postgres")
@@ -174,7 +176,7 @@ async def test_tasks_side_by_side_in_one_transaction_exclude_each_other(way):
     steps = []
 
     async def block(**options):
-        async with shop.client.lock("stock", **options):
+        async with shop.client.lock("stock", db=way.db, **options):
             steps.append("in")
             await asyncio.sleep(0.01)
             steps.append("out")
@@ -193,13 +195,13 @@ async def test_tasks_side_by_side_in_one_transaction_exclude_each_other(way):
     assert (steps, await shop.client.list()) == (["in", "out"] * 3, [])
 
 
-@on("driver-sqlite")
+@on("driver-postgres")
 async def test_threads_that_inherit_the_context_exclude_each_other_and_keep_the_lock(way):
     shop = Shop(way)
     steps = []
 
     def block():
-        with shop.client.lock("stock"):
+        with shop.client.lock("stock", db=way.db):
             steps.append("in")
             os.sched_yield()
             steps.append("out")
@@ -212,6 +214,24 @@ async def test_threads_that_inherit_the_context_exclude_each_other_and_keep_the_
 
     await shop.pay(work)
     assert (steps, shop.held) == (["in", "out"] * 20, [])
+
+
+@on("async_session-sqlite")
+async def test_a_task_that_is_given_the_scope_shares_its_lock(way):
+    shop = Shop(way)
+    scope = shop.client.scope()
+
+    async def block():
+        async with scope.lock("stock", wait=0) as lease:
+            return lease.token
+
+    async def work(lease):
+        async with scope.lock("stock") as first:
+            assert await asyncio.gather(block(), block()) == [first.token] * 2
+        assert shop.held == ["pay", "stock"]
+
+    await shop.pay(work)
+    assert shop.held == []
 
 
 @on("async_session-sqlite")
@@ -231,8 +251,7 @@ async def test_a_task_that_outlives_the_work_holds_its_lock_for_its_own_block(wa
         return shop.held
 
     async def work(lease):
-        async with shop.client.lock("stock"):
-            tasks.append(asyncio.create_task(background()))
+        tasks.append(asyncio.create_task(background()))
         await is_inside.wait()
 
     await shop.pay(work)
@@ -273,8 +292,6 @@ async def test_nested_calls_with_their_own_sessions_wait_for_each_others_commit(
         await way.perform(client.idempotent(f"charge:{number}", db=way.db), debit)
 
     async def work(lease):
-        async with client.lock("account"):
-            pass
         assert await way.together(3, charge) == [None] * 3
         raise Failed
 
@@ -284,10 +301,8 @@ async def test_nested_calls_with_their_own_sessions_wait_for_each_others_commit(
 
 
 @on("driver-sqlite")
-async def test_a_transaction_that_keeps_a_lock_waits_only_two_ttls_for_the_next(way, client, other):
+async def test_a_lock_inside_the_work_waits_only_two_ttls(way, client, other):
     def work():
-        with client.lock("first"):
-            pass
         with client.lock("second", ttl="1s"):
             pass
 
@@ -314,7 +329,7 @@ async def test_a_timeout_after_taking_turns_reports_the_whole_wait(way):
     shop.client = way.client("memory:")
 
     async def block():
-        async with shop.client.lock("stock", wait="1s"):
+        async with shop.client.lock("stock", db=way.db, wait="1s"):
             pass
 
     async def work(lease):

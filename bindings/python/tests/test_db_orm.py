@@ -116,12 +116,15 @@ def charge(customer):
         invoice.paid = True
 
 
+def refused_with(code):
+    return pytest.raises(leasehold.ConfigError, check=lambda error: error.code == code)
+
+
 @contextlib.contextmanager
 def reported(code, is_strict, caplog):
     if is_strict:
-        with pytest.raises(leasehold.ConfigError) as error:
+        with refused_with(code):
             yield
-        assert error.value.code == code
     else:
         yield
         assert caplog.text.count(code) == 1
@@ -252,38 +255,35 @@ async def test_an_expression_is_computed_again(way):
         assert customer.owed == 12
 
 
-@pytest.mark.parametrize("is_strict", [False, True])
 @sessions
-async def test_reading_a_collection_that_could_not_be_reloaded_is_reported(way, caplog, is_strict):
-    bank = Bank(way, is_strict=is_strict)
+async def test_reading_a_collection_that_could_not_be_reloaded_is_refused(way, caplog):
+    bank = Bank(way, is_strict=False)
     customer = await bank.load(FILTERED["contains_eager"])
     kind = type(customer.invoices)
     bank.as_other_caller("UPDATE orm_customer SET charged = 5", "UPDATE orm_invoice SET paid = TRUE")
     async with bank.lock():
         customer.visits += 1
     assert (len(customer.invoices), type(customer.invoices), caplog.text) == (1, kind, "")
-    with reported("LH0546", is_strict, caplog):
+    with refused_with("LH0546"):
         async with bank.lock():
             charge(customer)
-    assert bank.charged == (5 if is_strict else 10)
+    assert bank.charged == 5
 
 
-@pytest.mark.parametrize("is_strict", [False, True])
 @sessions
-async def test_writing_an_object_whose_expression_is_old_is_reported(way, caplog, is_strict):
-    bank = Bank(way, is_strict=is_strict)
+async def test_writing_an_object_whose_expression_is_old_is_refused(way):
+    bank = Bank(way, is_strict=False)
     customer = await bank.load(CUSTOMER.where(Customer.charged == 0).options(orm.with_expression(Customer.owed, OWED)))
     bank.as_other_caller("UPDATE orm_customer SET charged = 5", "UPDATE orm_invoice SET paid = TRUE")
-    with reported("LH0547", is_strict, caplog):
+    with refused_with("LH0547"):
         async with bank.lock():
             customer.charged += customer.owed
-    assert bank.charged == (5 if is_strict else 10)
+    assert bank.charged == 5
 
 
-@pytest.mark.parametrize("is_strict", [False, True])
 @sessions
-async def test_overwriting_a_newer_row_with_a_detached_object_is_reported(way, caplog, is_strict):
-    bank = Bank(way, is_strict=is_strict)
+async def test_overwriting_a_newer_row_with_a_detached_object_is_refused(way, caplog):
+    bank = Bank(way, is_strict=False)
 
     async def add_and_charge(customer):
         async with bank.lock():
@@ -296,9 +296,9 @@ async def test_overwriting_a_newer_row_with_a_detached_object_is_reported(way, c
     assert (bank.charged, caplog.text) == (1, "")
     way.db.expunge(customer)
     bank.as_other_caller("UPDATE orm_customer SET charged = 50")
-    with reported("LH0547", is_strict, caplog):
+    with refused_with("LH0547"):
         await add_and_charge(customer)
-    assert bank.charged == (50 if is_strict else 2)
+    assert bank.charged == 50
 
 
 @sessions
@@ -342,6 +342,63 @@ async def test_a_pending_change_keeps_its_old_version_number(way):
     leasehold.fence(way.db, "other", 1)
     with pytest.raises(orm.exc.StaleDataError):
         way.db.commit()
+
+
+async def load_stock_before_a_rival(bank):
+    bank.way.server.sql("INSERT INTO orm_stock VALUES (1, 0, 1)")
+    stock = await bank.way.result(bank.way.db.get(Stock, 1))
+    bank.as_other_caller("UPDATE orm_stock SET count = 10, version = 2")
+    return stock
+
+
+@pytest.mark.parametrize("added", [10, 3], ids=["the rival's sum", "another sum"])
+@pytest.mark.parametrize("is_joined", [False, True])
+@on("session-postgres", "async_session-postgres", "session-mysql")
+async def test_a_value_from_a_read_before_the_lock_fails_the_version_check(way, is_joined, added):
+    bank = Bank(way)
+    if way.server.dialect == "mysql":
+        way.engine.update_execution_options(isolation_level="READ COMMITTED")
+    with pytest.raises(orm.exc.StaleDataError):
+        async with way.transaction() if is_joined else contextlib.nullcontext():
+            stock = await load_stock_before_a_rival(bank)
+            async with bank.lock():
+                assert stock.count == 10
+                stock.count = 0 + added
+    assert way.server.sql("SELECT count, version FROM orm_stock") == [(10, 2)]
+
+
+@on("session-postgres", "session-mysql")
+async def test_it_also_fails_under_a_fence(way):
+    stock = await load_stock_before_a_rival(Bank(way))
+    leasehold.fence(way.db, "other", 1)
+    stock.count = 10
+    with pytest.raises(orm.exc.StaleDataError):
+        way.db.commit()
+
+
+@blocking
+async def test_it_also_fails_after_many_locks(way):
+    bank = Bank(way)
+    way.server.sql("INSERT INTO orm_stock VALUES (1, 0, 1)")
+    stock = way.db.get(Stock, 1)
+    customers = await load_200_customers_and_lock_ten_times(bank)
+    bank.as_other_caller("UPDATE orm_stock SET count = 10, version = 2")
+    with pytest.raises(orm.exc.StaleDataError):
+        async with bank.lock():
+            assert (stock.count, len(customers)) == (10, 200)
+            stock.count = 10
+
+
+@sessions
+async def test_work_that_loads_a_versioned_object_again_under_the_lock_succeeds(way):
+    bank = Bank(way)
+    stock = await load_stock_before_a_rival(bank)
+    async with bank.lock():
+        await way.result(way.db.get(Stock, 1, populate_existing=True))
+        stock.count += 10
+    async with bank.lock():
+        stock.count += 10
+    assert way.server.sql("SELECT count, version FROM orm_stock") == [(30, 4)]
 
 
 @contextlib.contextmanager

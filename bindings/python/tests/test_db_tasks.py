@@ -13,7 +13,7 @@ import sqlalchemy
 from conftest import TIMEOUT
 from databases import EFFECT, on
 from databases import way as way
-from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from test_db_joining import Failed, Shop
 
 import leasehold
@@ -145,20 +145,49 @@ async def test_another_request_with_its_own_connection_commits_by_itself(way, ca
     assert not caplog.records
 
 
+@pytest.mark.parametrize("has_db", [False, True])
 @on("asyncpg-postgres")
-async def test_another_request_that_borrows_a_kept_lock_is_warned(way, caplog):
+async def test_another_request_does_not_borrow_a_kept_lock(way, has_db):
     shop = Shop(way)
+    shop.client = way.client("memory:")
 
     async def keep():
         async with shop.lock():
-            pass
+            await shop.book()
 
     async def borrow():
-        async with shop.client.lock("stock"):
-            pass
+        async with (
+            asyncpg.create_pool(**way.server.login, min_size=1, max_size=1, ssl=False) as pool,
+            pool.acquire() as db,
+            shop.client.lock("stock", ttl="1s", db=db if has_db else None),
+        ):
+            return "booked"
 
-    await meet_in_limiter(shop, keep, borrow)
-    await way.until(lambda: "LH0543" in caplog.text)
+    assert isinstance(await meet_in_limiter(shop, keep, borrow), leasehold.TimedOut)
+
+
+@on("asyncpg-postgres", "async_session-postgres")
+async def test_the_refusal_of_another_request_does_not_fail_the_work(way):
+    shop = Shop(way)
+    limit = Limiter()
+
+    async def write_in_other_tenant():
+        engine = create_async_engine(way.server.url("asyncpg"), poolclass=sqlalchemy.NullPool)
+        insert = sqlalchemy.Table("effects", sqlalchemy.MetaData(), sqlalchemy.Column("id")).insert().values(id=2)
+        async with AsyncSession(engine) as session:
+            options = {"schema_translate_map": {None: "public"}}
+            await shop.client.idempotent("other", db=session).run(session.execute, insert, execution_options=options)
+
+    async def work(lease):
+        errors = [
+            await limit(lambda: shop.client.idempotent("mail").run(shop.book)),
+            await limit(write_in_other_tenant),
+        ]
+        await shop.book()
+        return [error.code for error in errors]
+
+    assert (await shop.pay(work), way.server.effects) == (["LH0542", "LH0570"], 1)
+    limit.task.cancel()
 
 
 @on("asyncpg-postgres", "async_session-postgres")

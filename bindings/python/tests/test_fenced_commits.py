@@ -75,7 +75,7 @@ def balance(engine):
 
 
 def deposit_as_successor(sim, engine, name):
-    with sim.client("b").lock(name, wait=0) as lease, engine.begin() as connection:
+    with sim.client("b").lock(name, db=False, wait=0) as lease, engine.begin() as connection:
         leasehold.fence(connection, lease)
         connection.exec_driver_sql(DEPOSIT)
 
@@ -366,7 +366,7 @@ def test_a_key_that_is_done_before_sqlalchemy_commits_warns(client, bank, caplog
 
     with orm.Session(engine) if kind == "statement" else engine.connect() as db:
         client.idempotent("k").run(pay)
-    warns = "a key is done before its transaction commits" in caplog.text and "`db`" in caplog.text
+    warns = "LH0542" in caplog.text
     assert warns == (kind in ("statement", "connection"))
 
 
@@ -380,7 +380,7 @@ def test_a_key_in_a_transaction_warns_if_sqlalchemy_was_imported_after_the_clien
             session.execute(sqlalchemy.text("CREATE TABLE paid (id int)"))
             client.idempotent("k").run(lambda: session.execute(sqlalchemy.text("INSERT INTO paid VALUES (1)")).rowcount)
     """
-    assert "a key is done before its transaction commits" in python(script).communicate(timeout=TIMEOUT)[0]
+    assert "has not committed what it wrote" in python(script).communicate(timeout=TIMEOUT)[0]
 
 
 RETRY = {"stop": tenacity.stop_after_attempt(5), "retry": tenacity.retry_always}

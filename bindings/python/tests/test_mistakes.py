@@ -1,7 +1,6 @@
 """Natural spellings that would silently do something else, and the messages for common mistakes."""
 
 import asyncio
-import contextlib
 import gc
 
 import pytest
@@ -73,13 +72,12 @@ def test_a_task_that_waits_for_itself_is_told(url, caplog):
     asyncio.run(main())
 
 
-def test_a_lock_or_job_inside_a_django_transaction_warns(python):
+def test_a_job_is_refused_in_a_transaction_of_django_but_not_in_that_of_a_test_case(python):
     script = """
-        import django, logging
+        import django
         from django.conf import settings
         from django.db import transaction
         client = leasehold.connect(URL)
-        logging.basicConfig(stream=sys.stdout, format="%(message)s")
         def use():
             with client.lock("x"), transaction.atomic():
                 pass
@@ -95,71 +93,23 @@ def test_a_lock_or_job_inside_a_django_transaction_warns(python):
         import unittest
         print(unittest.defaultTestLoader.loadTestsFromTestCase(Test).run(unittest.TestResult()).wasSuccessful())
         for _ in range(2):
-            with transaction.atomic():
-                use()
+            try:
+                with transaction.atomic():
+                    use()
+            except leasehold.ConfigError as error:
+                print(error.code, "<string>:11" in str(error))
     """
-    text = " ".join(output(python(script)))
-    assert text.startswith("True a lock is released before its transaction commits, at <string>:10")
-    assert "a job ends before its transaction commits" in text and "<string>:12" in text
-    assert text.count("put `transaction.atomic()` inside it") == text.count("the option `db`") == 2
+    assert output(python(script)) == ["True", *["LH0542", "True"] * 2]
 
 
-class Base(sqlalchemy.orm.DeclarativeBase):
-    pass
-
-
-class Order(Base):
-    __tablename__ = "orders"
-    id: sqlalchemy.orm.Mapped[int] = sqlalchemy.orm.mapped_column(primary_key=True)
-
-
-@pytest.mark.parametrize(
-    ("begins", "steps", "warns"),
-    [
-        (True, [], True),
-        (False, ["add"], True),
-        (False, ["add", "flush"], True),
-        (False, ["read", "add", "commit", "read"], False),
-    ],
-)
-def test_a_lock_that_ends_before_a_sqlalchemy_commit_warns(client, caplog, begins, steps, warns):
-    engine, order = sqlalchemy.create_engine("sqlite://"), Order()
-    Base.metadata.create_all(engine)
-    with sqlalchemy.orm.Session(engine) as session, session.begin() if begins else contextlib.nullcontext():
-        actions = {"add": lambda: session.add(order), "read": session.query(Order).all}
-        with client.lock("x"):
-            for step in steps:
-                (actions.get(step) or getattr(session, step))()
-    engine.dispose()
-    assert ("commit the session inside it" in caplog.text) == warns
-
-
-def test_a_lock_that_its_scope_keeps_past_the_commit_does_not_warn(url, caplog):
+def test_a_lock_that_its_scope_holds_around_a_transaction_ends_with_the_outer_block(url):
     client, session = leasehold.aio.Client(url), sqlalchemy.ext.asyncio.AsyncSession()
 
     async def main():
-        async with client.scope() as me, me.lock("x"), session.begin(), client.scope().lock("x", wait=0):
-            pass
-        assert client.scope() is not me
+        async with client.scope() as me, me.lock("x"):
+            async with session.begin(), client.scope().lock("x", wait=0):
+                pass
+            assert await client.list() == ["x"]
+        assert await client.list() == []
 
     asyncio.run(main())
-    assert not caplog.records
-
-
-def test_only_the_task_with_an_open_async_session_is_warned(url, caplog):
-    lock, session = leasehold.aio.Client(url).lock("x"), sqlalchemy.ext.asyncio.AsyncSession()
-
-    async def use():
-        async with lock:
-            pass
-
-    async def main():
-        other = asyncio.create_task(use())
-        async with session.begin():
-            await other
-            await asyncio.create_task(use())
-            assert not caplog.records
-            await use()
-
-    asyncio.run(main())
-    assert "commit the session inside it" in caplog.text

@@ -2,6 +2,7 @@
 
 import dataclasses
 import pickle
+import textwrap
 
 import pytest
 import sqlalchemy as sa
@@ -113,7 +114,7 @@ def engine(tmp_path):
     engine = sa.create_engine(f"sqlite:///{tmp_path}/nodes.db", poolclass=sa.NullPool)
     Base.metadata.create_all(engine)
     run(engine, f"{leasehold.fence_table('sqlite')}; {ROWS}")
-    leasehold.connect("memory:")
+    leasehold.connect("memory:").lock("nodes", db=orm.Session(engine))
     return engine
 
 
@@ -160,35 +161,85 @@ def test_an_object_can_still_be_pickled_and_merged(engine):
         assert (root.point, {tag.id for tag in root.tags}) == (Point(5, 0), {2, 3})
 
 
-def test_a_collection_from_before_the_first_client_is_not_widened(engine, python, pytestconfig):
+@pytest.fixture
+def fresh_process(engine, python, pytestconfig):
+    """Runs a script with this module's names and a `session`, and returns its words. A refusal prints its code."""
+
+    def run_script(script):
+        paths = [str(pytestconfig.rootpath / each) for each in ["bindings/python/tests", "testing/http"]]
+        prelude = f"""
+            sys.path[:0] = {paths!r}
+            from test_reload import *
+            sys.excepthook = lambda kind, error, trace: (print(getattr(error, "code", error), flush=True), os._exit(0))
+            session = orm.Session(sa.create_engine({str(engine.url)!r}))
+        """
+        return output(python(textwrap.dedent(prelude) + textwrap.dedent(script)))
+
+    return run_script
+
+
+@pytest.mark.parametrize("before_the_query", ["", "leasehold.connect(URL)"])
+def test_a_filtered_collection_from_before_the_first_lock_is_refused_and_not_widened(fresh_process, before_the_query):
     script = f"""
-        import logging
-        sys.path[:0] = [{str(pytestconfig.rootpath)!r} + each for each in ["/bindings/python/tests", "/testing/http"]]
-        from test_reload import *
-        logging.basicConfig(stream=sys.stdout)
-        with orm.Session(sa.create_engine({str(engine.url)!r})) as session:
-            root = load(session, "own join")
-            with leasehold.connect(URL).lock("nodes", db=session):
-                print(sorted(root.parts))
+        {before_the_query}
+        root = load(session, "own join")
+        with leasehold.connect(URL).lock("nodes", db=session):
+            print(sorted(root.parts))
     """
-    *warning, parts = output(python(script))
-    assert (parts, warning[-1]) == ("[1]", "(LH0546)")
+    assert fresh_process(script) == ["LH0546"]
 
 
-def test_a_version_without_a_private_name_gets_a_warning_and_keeps_its_collections(engine, python, pytestconfig):
+@pytest.mark.parametrize(
+    ("query", "size", "parts"),
+    [("plain", 2, ["1", "2", "3"]), ("dict", 30, ["1"]), ("criteria", 30, ["1"]), ("dict", 2, ["LH0546"])],
+)
+def test_the_first_lock_reloads_a_complete_collection_and_checks_a_filtered_one(fresh_process, query, size, parts):
     script = f"""
-        import logging
-        sys.path[:0] = [{str(pytestconfig.rootpath)!r} + each for each in ["/bindings/python/tests", "/testing/http"]]
-        from test_reload import *
-        logging.basicConfig(stream=sys.stdout)
+        client = leasehold.connect(URL)
+        root = load(session, {query!r})
+        root.parts
+        run(session.bind, "INSERT INTO part VALUES (1, 3, {size})")
+        with client.lock("nodes", db=session):
+            print(*sorted(root.parts))
+    """
+    assert fresh_process(script) == parts
+
+
+def test_a_version_without_a_private_name_is_refused_before_the_work(fresh_process):
+    script = """
         new_runid = vars(orm.loading).pop("_new_runid")
         client = leasehold.connect(URL)
         orm.loading._new_runid = new_runid
-        with orm.Session(sa.create_engine({str(engine.url)!r})) as session:
-            root = load(session, "dict")
-            with client.lock("nodes", db=session):
-                print(sorted(root.parts))
+        with client.lock("nodes", db=session):
+            print("working")
     """
-    *warnings, parts = output(python(script))
-    assert parts == "[1]"
-    assert "(LH0576)" in warnings
+    assert fresh_process(script) == ["LH0576"]
+
+
+def test_a_program_without_a_lock_with_db_pays_nothing_for_each_row(engine, fresh_process):
+    run(engine, "; ".join(f"INSERT INTO part VALUES (4, {number}, 1)" for number in range(600)))
+    script = """
+        import gc
+        def count_calls(rows):
+            query = sa.select(Part).limit(rows).options(orm.with_loader_criteria(Part, Part.size < 10))
+            events = []
+            sys.setprofile(lambda frame, event, argument: events.append(event))
+            parts = session.scalars(query).all()
+            session.commit()
+            sys.setprofile(None)
+            session.close()
+            return events.count("call") + events.count("c_call")
+        def print_calls_of_500_rows():
+            count_calls(100)
+            print(count_calls(600) - count_calls(100))
+        gc.disable()
+        print_calls_of_500_rows()
+        client = leasehold.connect(URL)
+        client.idempotent("pay", db=session)
+        with client.lock("nodes"):
+            print_calls_of_500_rows()
+        client.lock("nodes", db=session)
+        print_calls_of_500_rows()
+    """
+    alone, without_lock, with_lock = map(int, fresh_process(script))
+    assert 0 < alone == without_lock < with_lock

@@ -12,7 +12,7 @@ import celery
 import pydantic
 import pytest
 import starlette.responses
-from conftest import TIMEOUT, is_free, output, until
+from conftest import TIMEOUT
 from databases import EFFECT, Session, on
 from databases import way as way
 
@@ -181,7 +181,7 @@ async def test_without_db_such_a_result_marks_its_key_and_warns(way, caplog, is_
         return Decimal(1)
 
     async def work(lease):
-        assert await way.perform(client.idempotent("charge"), charge) == 1
+        assert await way.perform(client.idempotent("charge", db=False), charge) == 1
 
     await (way.perform(client.idempotent("pay", db=way.db), work) if is_in_work_with_db else work(None))
     assert "LH0521" in caplog.text
@@ -251,41 +251,6 @@ async def test_a_release_in_a_job_raises_only_with_db(way, caplog):
     assert "LH0582" in caplog.text
 
 
-@on("session-sqlite", "async_session-sqlite")
-async def test_work_that_would_end_before_the_commit_is_refused_before_it_begins(way, caplog):
-    client = way.client("memory:", strict=True)
-    async with way.transaction():
-        with raises("LH0541"):
-            async with way.enter(client.lock("a")):
-                pytest.fail("the block has run")
-        for runner in [client.job("b"), client.idempotent("c")]:
-            with raises("LH0542"):
-                await way.perform(runner, pytest.fail)
-        async with way.enter(client.semaphore("d", 2)), way.enter(client.rwlock("e").read()):
-            pass
-    until(lambda: is_free(leasehold.Client._of(client._client), "a"))
-    assert not caplog.records
-
-
-def test_a_lock_inside_django_s_atomic_is_refused_and_one_around_it_is_not(python):
-    script = """
-        import django
-        from django.conf import settings
-        from django.db import transaction
-        settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
-        django.setup()
-        client = leasehold.connect(URL, strict=True)
-        try:
-            with transaction.atomic(), client.lock("x"):
-                print("inside")
-        except leasehold.ConfigError as error:
-            print(error.code)
-        with client.lock("x"), transaction.atomic():
-            print("around")
-    """
-    assert output(python(script)) == ["LH0541", "around"]
-
-
 @on("session-sqlite")
 async def test_a_transaction_that_the_work_leaves_open_only_warns(way, caplog):
     async def work(lease):
@@ -293,6 +258,8 @@ async def test_a_transaction_that_the_work_leaves_open_only_warns(way, caplog):
         return "paid"
 
     key = way.client("memory:", strict=True).idempotent("pay")
-    assert [await way.perform(key, work) for _ in range(2)] == ["paid", "paid"]
+    assert await way.perform(key, work) == "paid"
+    way.db.commit()
+    assert await way.perform(key, work) == "paid"
     assert await way.execute("SELECT count(*) FROM effects") == 1
     assert "LH0542" in caplog.text

@@ -12,8 +12,9 @@ from datetime import date, datetime, timedelta, timezone
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypedDict
 
-from leasehold import _grants, _milliseconds, _native, _transactions
+from leasehold import _grants, _milliseconds, _native
 from leasehold._blocks import Blocks, exit_method
+from leasehold._db import sqlalchemy_watch
 from leasehold._event_loops import check_abandoned_thread, current_task
 from leasehold._keys import KeyUses
 from leasehold._missing_url import MissingUrl, marks_missing_url
@@ -25,7 +26,7 @@ from leasehold.errors import LeaseholdError, LeaseLost
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-    from leasehold._db.lock_block import Block
+    from leasehold._db.plain_block import PlainBlock
 
 Duration: TypeAlias = str | float | timedelta
 """Text with a unit such as ``"30s"`` or ``"1h30m"``, a `timedelta`, or a number of seconds.
@@ -50,7 +51,8 @@ class LockOptions(TypedDict, total=False):
         release_in_background: Whether a release returns without waiting for the store.
         verbatim: Whether to keep a name that looks like a template of the decorated function's parameters.
         db: The connection or session that the work writes with, or a function that returns it from the parameters of
-            the work. The block runs in a fenced transaction, which a loss rolls back. It needs one holder.
+            the work. The block runs in a fenced transaction, which a loss rolls back. It needs one holder. Without
+            it, an exclusive lock is held until the transaction around it ends. `False` says that the two are unrelated.
         max_idle: How long that transaction may be idle between two statements before the database ends it. The default
             is the TTL, and at least a minute.
     """
@@ -94,7 +96,7 @@ class BaseClient:
         if not isinstance(strict, bool | None):
             raise TypeError(f"strict must be a bool, not {type(strict).__name__}")
         start_logging()
-        _transactions.watch_sessions()
+        sqlalchemy_watch.watch_sessions()
         is_url_missing = isinstance(url, MissingUrl)
         self._client = _native.Client(
             None if is_url_missing else url, namespace, timeout, _program(), circuit_breaker, is_url_missing, strict
@@ -117,21 +119,11 @@ def _leave_block(lease: Held) -> list[_native.Lease]:
     return [lease._native] if lease._block is None else lease._block.leave()
 
 
-def check_entry(lease: Held) -> None:
-    """Under `strict`, refuses an exclusive lock that would be released inside the caller's transaction."""
-    if lease._block is None and lease._native.release_would_free:
-        _transactions.check_outside("released-before-commit")
-
-
-def end_blocks(
-    leases: list[Held], body_error: BaseException | None, *, is_exclusive: bool, is_strict: bool
-) -> list[_native.Lease]:
-    """Checks the end of a block, and returns the leases to release. A transaction of `db` may keep the others."""
+def end_blocks(leases: list[Held], body_error: BaseException | None) -> list[_native.Lease]:
+    """Checks the end of a block, and returns the leases to release. A transaction may keep the others."""
     due = [each for lease in leases for each in _leave_block(lease)]
     if body_error is not None and leases:
         check_abandoned_thread(body_error)
-    elif is_exclusive:
-        _check_release(due, is_strict=is_strict)
     return due
 
 
@@ -153,15 +145,6 @@ def check_kept(leases: list[Held], body_error: BaseException | None) -> None:
                     report_end(lost, body_error)
 
 
-def _check_release(leases: list[_native.Lease], *, is_strict: bool) -> None:
-    frees = (lease.release_would_free for lease in leases)
-    if _transactions.are_possible() and any(frees):
-        if is_strict:
-            # `check_entry` cannot see a session that a FastAPI dependency has begun on another thread.
-            _transactions.check_outside("released-before-commit")
-        _transactions.check_committed("released-before-commit")
-
-
 def semaphore_size(permits: int) -> int:
     """Checks the size of a semaphore."""
     if isinstance(permits, bool) or not isinstance(permits, int):
@@ -178,9 +161,9 @@ class Held:
 
     def __init__(self, native: _native.Lease) -> None:
         self._native = native
-        self._block: Block | None = None
+        self._block: PlainBlock | None = None
         _grants.register(native)
-        _transactions.watch_sessions()
+        sqlalchemy_watch.watch_sessions()
 
     @property
     def remaining(self) -> float:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from leasehold import _base, _blockers, _commits, _grants, _native
+from leasehold._db import sqlalchemy_watch
 from leasehold._loaded import Guard
 from leasehold.errors import StaleToken
 
@@ -107,11 +108,13 @@ def run_fences(connection: Any, fences: list[_commits.Fence]) -> None:
         connection = connection()
     if is_instance(connection, "sqlalchemy.orm", "Session"):
         bound = connection.connection()
+        sqlalchemy_watch.note_fence(bound)
         _commits.fence_sqlalchemy(connection, bound, fences, _record)
         # MySQL passes the fence even if the transaction's snapshot is older. Only a locking read sees past that.
         is_mysql = bound.dialect.name in ("mysql", "mariadb") and len(connection.identity_map) > 0
-        Guard(connection).begin(has_snapshot=is_mysql and "COMMITTED" not in bound.get_isolation_level())
+        Guard(connection, "before").begin(has_snapshot=is_mysql and "COMMITTED" not in bound.get_isolation_level())
     elif is_instance(connection, "sqlalchemy.engine", "Connection"):
+        sqlalchemy_watch.note_fence(connection)
         _commits.fence_sqlalchemy(None, connection, fences, _record)
     else:
         for each in fences:

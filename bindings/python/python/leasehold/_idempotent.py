@@ -48,13 +48,14 @@ class IdempotentOptions(TypedDict, total=False):
         codec: The type of a result that is not plain JSON data, or a pair of functions that convert it to such data and
             back. The default is the work's return annotation.
         wait: How long to wait for a concurrent caller. The default is twice the TTL, and at least 10 s.
-        remember: How long the result is kept. The default is 24 hours. With `db`, it may be ``"forever"``.
+        remember: How long the result is kept. The default is ``"forever"`` with `db`, and otherwise 24 hours.
         ttl: How long the key's lock outlives a process that dies.
         note: Text that `inspect` and ``leasehold status`` show during the work.
         verbatim: Whether to keep a key that is refused because it looks wrong: it has `None` or an empty last part,
             looks like a template, or is also declared for another function.
         db: The connection or session that the work writes with, or a function that returns it from the parameters of
-            the work. The result is stored in the work's own transaction, so that commits exactly once.
+            the work. The result is stored in the work's own transaction, so that commits exactly once. Without it, a
+            call is refused inside an open transaction. `False` says that the two are unrelated.
         max_idle: How long that transaction may be idle between two statements before the database ends it. The default
             is the TTL, and at least a minute.
     """
@@ -99,7 +100,6 @@ class Result:
         except BaseException:
             self.encode("after")
             raise
-        _transactions.check_committed("done-before-commit", event="a key is done")
 
     def after_commit(self) -> Any:
         """Returns what the first caller of work with `db` gets. Pydantic would show an expired object as empty."""
@@ -153,8 +153,8 @@ class Request:
         else:
             self.key = _native.Idempotent(source._client, key, source._options)
         self.fingerprint, self.canonical = _fingerprints.of(content)
-        if source._is_strict and db is None:
-            _transactions.check_outside("done-before-commit", event="a key is done")
+        if db is None:
+            _transactions.check_outside(source._named, self.name)
 
     def check_nested(self, busy: Busy) -> None:
         """Raises a clearer error than `busy` if the key is held by the work that has made this call."""
@@ -210,7 +210,7 @@ class BaseIdempotent:
         if self._db is None:
             _refuse_forever(self._options.get("remember"))
         _milliseconds.check_options(self._options, is_strict=self._is_strict)
-        self._named = Named(self._describe, key, is_strict=self._is_strict)
+        self._named = Named(self._describe, key, is_strict=self._is_strict, is_unrelated=options.get("db") is False)
 
     def __repr__(self) -> str:
         return f"<Idempotent {self._named}>"

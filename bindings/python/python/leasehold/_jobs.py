@@ -10,7 +10,7 @@ from datetime import timedelta, tzinfo
 from functools import partial
 from typing import Any, Literal, TypedDict
 
-from leasehold import _grants, _keys, _milliseconds, _native, _options, _signals, _transactions
+from leasehold import _grants, _keys, _milliseconds, _native, _options, _origins, _signals
 from leasehold._base import Duration, report_end
 from leasehold._db.option import Database
 from leasehold._event_loops import check_abandoned_thread
@@ -42,12 +42,14 @@ class JobOptions(TypedDict, total=False):
         overdue: The time without a success after which the job is reported as overdue.
         on_fail: Whether a failed run keeps its cooldown and its start marker (``"hold"``, the default).
         after: Whether the job is marked as done after its ``"success"`` (the default) or before its ``"start"``.
-        remember: How long that mark is kept. The default is two periods, or 30 days for a key.
+        remember: How long that mark is kept. The default is two periods, or 30 days for a key. With `db`, the row
+            of a key is kept forever by default.
         ttl: How long the job's lock outlives a process that dies.
         note: Text that `inspect` and ``leasehold status`` show during a run.
         verbatim: Whether to keep a name, key or period that is refused because it looks wrong, such as ``"user:None"``.
         db: The connection or session that the work writes with, or a function that returns it from the parameters of
-            the work. A run is a fenced transaction, which also records that the job is done.
+            the work. A run is a fenced transaction, which also records that the job is done. Without it, a job
+            is refused inside an open transaction. `False` says that the two are unrelated.
         max_idle: How long that transaction may be idle between two statements before the database ends it. The default
             is the TTL, and at least a minute.
     """
@@ -80,6 +82,7 @@ def describe(
     given: dict[str, Any] = dict(options)
     if (db := Database.take(given, is_async=is_async, is_strict=client.strict)) is not None:
         given["db"] = True
+        _origins.start_recording()
     if callable(given.get("key")):
         raise TypeError(
             "all keys of a job share its lock, so their runs would skip each other: compute the name instead"
@@ -97,7 +100,8 @@ def describe(
             _check_parts(name, given)
         return job
 
-    return Named(build, name, is_strict=client.strict, is_verbatim=is_verbatim), db
+    is_unrelated = options.get("db") is False
+    return Named(build, name, is_strict=client.strict, is_unrelated=is_unrelated, is_verbatim=is_verbatim), db
 
 
 def _check_parts(name: str, options: dict[str, Any]) -> None:
@@ -152,8 +156,6 @@ def ending(
     """Gives the call that ends a run whose function raised `error` or returned, and handles that call's error."""
     check_abandoned_thread(error)
     failure = _failure(error)
-    if failure is None:
-        _transactions.check_committed("done-before-commit", event="a job ends")
     try:
         with _grants.ending(run):
             is_due_to_loss = is_cancelled_by_loss or _is_due_to_loss(error)
@@ -167,18 +169,12 @@ def ending(
 
 def next_attempt(
     job: _native.Job, run: _native.JobRun, error: Exception
-) -> _native.Call[_native.JobRun | Skipped | None] | None:
+) -> _native.Call[_native.JobRun | Skipped | _native.JobLookup | None] | None:
     """Returns the call that stands by after a run that raised `error`, if an attempt is left."""
     if (call := job.begin_after(run)) is not None:
         # The caller never sees this exception if a later attempt is made.
         logger.warning("attempt %d of %s has failed; standing by for the next", run.attempt, run.name, exc_info=error)
     return call
-
-
-def check_start(job: Named[Any], db: Database | None) -> None:
-    """Under `strict`, refuses a job that would be marked as done inside the caller's transaction."""
-    if job.is_strict and db is None:
-        _transactions.check_outside("done-before-commit", event="a job ends")
 
 
 def check_threads(job: Named[Any]) -> None:
@@ -207,6 +203,17 @@ def logging_end(job: object) -> Iterator[None]:
         if threading.current_thread() is not threading.main_thread():
             logger.error("the schedule of %s has ended, because its function has called `sys.exit`", job)
         raise
+
+
+@contextlib.contextmanager
+def outlasting_lookup(job: object) -> Iterator[None]:
+    """Logs the error of a schedule's query, so that its loop goes on. The engine asks again after a delay."""
+    try:
+        yield
+    except Exception as error:
+        if _is_stop(error) or _signals.is_from_handler(error):
+            raise
+        logger.error("the schedule of %s cannot ask its database whether the job is done: %s", job, error)
 
 
 def outlast(run: _native.JobRun, error: Exception) -> None:

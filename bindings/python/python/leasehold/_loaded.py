@@ -1,4 +1,4 @@
-"""Keeps the work under a lock from using what its SQLAlchemy session loaded before, or reports that it does."""
+"""Keeps the work under a lock from using what its SQLAlchemy session loaded before, or refuses that."""
 
 from __future__ import annotations
 
@@ -10,13 +10,15 @@ from collections.abc import Callable
 from typing import Any
 
 from leasehold import _models, _origins
-from leasehold._mistakes import report, report_at_caller
-from leasehold._reload import Reload, differs, is_collection, loads_alike_on_access
+from leasehold._mistakes import Moment, report, report_at_caller
+from leasehold._reload import Reload, differs, is_collection, loads_alike_on_access, version_key
 
 _LIBRARIES = ("sqlalchemy", "sqlmodel")
 
 _GUARDS = "leasehold_guards"
 _RELOADS = "leasehold_reloads"
+_OUTDATED = "leasehold_outdated"
+_UNREFRESHED = "leasehold_unrefreshed"
 _REPORT = "_leasehold_report"
 
 _READS = ("__contains__", "__getitem__", "__iter__", "__len__", "get", "items", "keys", "values")
@@ -32,8 +34,10 @@ _FEW_OBJECTS = 10
 class Guard:
     """Reloads a session's objects for a new lease, and then watches those that may still be old until `end`."""
 
-    def __init__(self, session: Any) -> None:
+    def __init__(self, session: Any, moment: Moment) -> None:
+        """A refusal at the moment ``during`` also stops the commit of the work with `db`."""
         self._session = weakref.ref(session)
+        self._moment: Moment = moment
         self._collections: list[Any] = []
         self._incomplete: weakref.WeakKeyDictionary[Any, str] = weakref.WeakKeyDictionary()
         """The states of objects with an old value that is no collection, and the name of that attribute."""
@@ -43,6 +47,10 @@ class Guard:
     def begin(self, *, has_snapshot: bool = False, may_expire: bool = False) -> None:
         """Reloads the objects. `may_expire` says that the session can load an attribute when that is read."""
         session: Any = self._session()
+        if (hook := _origins.missing_hook) is not None:
+            effect = "a lock cannot reload the collections of a session"
+            report("missing-hook", "before", "SQLAlchemy", framework="SQLAlchemy", hook=hook, effect=effect)
+        _origins.start_recording()
         _listen()
         session.info.setdefault(_GUARDS, []).append(self)
         deleted = session.deleted
@@ -50,22 +58,14 @@ class Guard:
         objects = [each for each in session.identity_map.values() if each not in deleted]
         if not objects:
             return
-        if _origins.missing_hook is not None:
-            effect = "a lock cannot reload the collections of a session"
-            report(
-                "missing-hook",
-                "during",
-                "SQLAlchemy",
-                framework="SQLAlchemy",
-                hook=_origins.missing_hook,
-                effect=effect,
-            )
         states = list(map(sys.modules["sqlalchemy.orm.attributes"].instance_state, objects))
         if may_expire:
             states = _Reloads.of(session).expire_beyond_budget(session, states)
         self._unchecked.update(map(_state_of, session.dirty))
         reload = Reload(session, has_snapshot)
         reload.run(states)
+        for state in reload.outdated:
+            _note_old_version(session, state)
         for state, attribute in reload.stale:
             if is_collection(attribute):
                 self._watch_collection(state.dict[attribute.key], str(attribute))
@@ -85,7 +85,7 @@ class Guard:
         if hasattr(collection, _REPORT):
             return
         advice = "load it under the lock, or filter it with `selectinload(relationship.and_(...))`"
-        report_read = functools.partial(report_at_caller, "stale-collection", "during", _LIBRARIES)
+        report_read = functools.partial(report_at_caller, "stale-collection", self._moment, _LIBRARIES)
         setattr(collection, _REPORT, functools.partial(report_read, collection=name, advice=advice))
         kind: type = type(collection)
         collection.__class__ = _reporting(kind)
@@ -102,12 +102,39 @@ class Guard:
         changed = [_state_of(each) for each in session.dirty if session.is_modified(each, include_collections=False)]
         for state in changed:
             if (key := self._incomplete.get(state)) is not None:
-                _report_write(state, f"the query for its attribute {key} cannot be repeated")
+                _report_write(state, self._moment, f"the query for its attribute {key} cannot be repeated")
         # The flush itself refuses an old version number.
         unchecked = [state for state in changed if state in self._unchecked and state.mapper.version_id_col is None]
         for state, row in Reload(session).read_rows(unchecked):
             if row is not None and _overwrites(state, row):
-                _report_write(state, "it had pending changes or was in no session when the lock was taken")
+                cause = "it had pending changes or was in no session when the lock was taken"
+                _report_write(state, self._moment, cause)
+
+
+class _Unrefreshed:
+    """The objects that a session loaded before a lock without `db`, which its transaction keeps."""
+
+    def __init__(self) -> None:
+        self.locked_at = 0
+        self._written: weakref.WeakKeyDictionary[Any, set[str]] = weakref.WeakKeyDictionary()
+        """The columns that a flush has checked. The database may have rounded what that flush wrote."""
+
+    def check_flush(self, session: Any) -> None:
+        """Refuses a change that replaces another value than the one that the program has read."""
+        changed = [state for state in map(_state_of, session.dirty) if state.mapper.version_id_col is None]
+        older = [state for state in changed if state.runid is not None and state.runid < self.locked_at]
+        for state, row in Reload(session).read_rows(older):
+            written = self._written.setdefault(state, set())
+            if row is not None and _overwrites(state, {key: row[key] for key in row.keys() - written}):
+                _report_write(state, "before", "the lock has no `db`")
+            written.update(state.committed_state)
+
+
+def note_lock_without_db(session: Any) -> None:
+    """Checks the session's flushes until its transaction ends. Such a lock reloads nothing."""
+    if _origins.missing_hook is None:
+        _listen()
+        session.info.setdefault(_UNREFRESHED, _Unrefreshed()).locked_at = _origins.next_run()
 
 
 def _state_of(instance: object) -> Any:
@@ -118,21 +145,21 @@ def _state_of(instance: object) -> Any:
 def _keys_beside_identity(mapper: Any) -> frozenset[str]:
     """A loop reads an object's primary key for the name of its lock, which must not load the object."""
     primary_key = {mapper.get_property_by_column(column).key for column in mapper.primary_key}
-    return frozenset([*mapper.column_attrs.keys(), *mapper.relationships.keys()]) - primary_key
+    return frozenset([*mapper.column_attrs.keys(), *mapper.relationships.keys()]) - primary_key - {version_key(mapper)}
 
 
 def _overwrites(state: Any, row: dict[str, object]) -> bool:
     """Returns whether a pending change replaces another value than the one that the program has read."""
     for column in state.mapper.column_attrs:
         replaced = state.attrs[column.key].history.deleted
-        if replaced and differs(column, replaced[0], row[column.key]):
+        if replaced and column.key in row and differs(column, replaced[0], row[column.key]):
             return True
     return False
 
 
-def _report_write(state: Any, cause: str) -> None:
+def _report_write(state: Any, moment: Moment, cause: str) -> None:
     kind = state.class_.__name__
-    report_at_caller("stale-object", "during", _LIBRARIES, type=kind, cause=cause, advice="load it under the lock")
+    report_at_caller("stale-object", moment, _LIBRARIES, type=kind, cause=cause, advice="load it under the lock")
 
 
 @functools.cache
@@ -160,6 +187,25 @@ def _listen() -> None:
 def _before_flush(session: Any, *_: object) -> None:
     for guard in session.info.get(_GUARDS, ()):
         guard.check_flush(session)
+    if (unrefreshed := session.info.get(_UNREFRESHED)) is not None:
+        unrefreshed.check_flush(session)
+    if outdated := session.info.get(_OUTDATED):
+        for instance in session.dirty:
+            state = _state_of(instance)
+            if state in outdated and outdated[state] == state.dict.get(version_key(state.mapper)):
+                _force_version_check(state)
+
+
+def _note_old_version(session: Any, state: Any) -> None:
+    """Notes an object whose other columns may be newer than its version number."""
+    if (key := version_key(state.mapper)) in state.dict:
+        session.info.setdefault(_OUTDATED, weakref.WeakKeyDictionary())[state] = state.dict[key]
+
+
+def _force_version_check(state: Any) -> None:
+    """A value from an old read may equal the reloaded one, and a flush would then neither write nor check the row."""
+    for key in state.committed_state.keys() & state.mapper.column_attrs.keys() & state.dict.keys():
+        sys.modules["sqlalchemy.orm.attributes"].flag_modified(state.obj(), key)
 
 
 def _on_attach(session: Any, instance: object) -> None:
@@ -169,6 +215,7 @@ def _on_attach(session: Any, instance: object) -> None:
 
 def _after_end(session: Any, transaction: Any) -> None:
     if transaction.parent is None:
+        session.info.pop(_UNREFRESHED, None)
         for guard in session.info.pop(_GUARDS, ()):
             guard.end()
 
@@ -221,6 +268,7 @@ class _Reloads:
             session.expire(state.obj(), keys)
             vars(state).setdefault(_origins.LAST_VALUES, {}).update(values)
             self._expired.add(state)
+            _note_old_version(session, state)
         return True
 
     def _restore(self, session: Any, instance: object) -> None:

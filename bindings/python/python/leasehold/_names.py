@@ -51,7 +51,16 @@ _ADDRESS = re.compile(r"<[^<>]* at 0x[0-9a-f]+>")
 class Named(Generic[_T]):
     """A native lock or job, which `build` makes from the names: once or, if any is a function, for each call."""
 
-    __slots__ = ("_build", "_fixed", "_is_verbatim", "_names", "_takes_many", "is_exclusive", "is_strict")
+    __slots__ = (
+        "_build",
+        "_fixed",
+        "_is_verbatim",
+        "_names",
+        "_takes_many",
+        "is_exclusive",
+        "is_strict",
+        "is_unrelated",
+    )
 
     def __init__(
         self,
@@ -60,10 +69,13 @@ class Named(Generic[_T]):
         is_strict: bool,
         takes_many: bool = False,
         is_exclusive: bool = True,
+        is_unrelated: bool = False,
         is_verbatim: bool = False,
     ) -> None:
         self.is_strict = is_strict
         self.is_exclusive = is_exclusive
+        self.is_unrelated = is_unrelated
+        """Whether it has ``db=False``."""
         self._is_verbatim = is_verbatim
         self._build, self._names, self._takes_many = build, names, takes_many
         self._fixed: _T | None = None
@@ -101,7 +113,13 @@ class Named(Generic[_T]):
             names: list[str] = []
             for part in parts:
                 names += [part] if isinstance(part, str) else self._checked(part(args, kwargs))
-            return Named(self._build, *names, is_strict=self.is_strict, is_exclusive=self.is_exclusive)
+            return Named(
+                self._build,
+                *names,
+                is_strict=self.is_strict,
+                is_exclusive=self.is_exclusive,
+                is_unrelated=self.is_unrelated,
+            )
 
         return build
 

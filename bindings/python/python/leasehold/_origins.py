@@ -2,6 +2,8 @@
 
 An object does not show that by itself. After ``contains_eager``, or after a second query for an object that was already
 in the session, a filtered collection looks like a complete one.
+
+Recording costs time for each row, so it starts only with the first lock, job or fence that may reload objects.
 """
 
 from __future__ import annotations
@@ -9,7 +11,7 @@ from __future__ import annotations
 import functools
 import operator
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 _KEY = "_leasehold_origins"
@@ -25,7 +27,11 @@ _OPTIONS_OF_ONE_QUERY = frozenset(
 _EXPRESSION = (("query_expression", True),)
 
 _first_run = float("inf")
-"""SQLAlchemy numbers its queries. Those below this number ran before `watch`."""
+"""SQLAlchemy numbers its queries. Those below this number may have had filters that were not recorded."""
+
+_is_wanted = False
+_is_recording = False
+_has_missed_filter = False
 
 missing_hook: str | None = None
 """A private name that this version of SQLAlchemy lacks. All origins are then unknown."""
@@ -52,11 +58,18 @@ class Origin:
         self.is_refresh = False
         """Whether SQLAlchemy has made the query, for one object that it had already."""
         self.is_relationship_load = False
+        self.is_guess = False
+        """Whether it was not recorded, so that it can confirm a collection but not replace one."""
 
     @functools.cached_property
     def criteria(self) -> tuple[Any, ...]:
         """The options of ``with_loader_criteria``."""
         return tuple(option for option in self.options if getattr(option, "_is_criteria_option", False))
+
+    @property
+    def has_filters(self) -> bool:
+        """Whether it may have left members out of a collection, or have given an attribute an expression."""
+        return bool(self.criteria or self.execution_options) or any(map(_is_filter, self._loaders))
 
     def loads(self, attribute: Any) -> bool:
         """Returns whether an option says how to load the attribute."""
@@ -104,16 +117,45 @@ PLAIN = Origin(())
 _UNKNOWN = Origin(())
 
 
-def watch(listen: Callable[..., None]) -> None:
-    """Starts to record origins, by `listen(target, event, listener, **options)`."""
+def watch() -> None:
+    """Notes that `on_statement` sees every query from now on."""
     global _first_run, missing_hook
-    if (missing_hook := _find_missing_hook()) is not None:
+    if (missing_hook := _find_missing_hook()) is None:
+        _first_run = min(_first_run, next_run())
+        if _is_wanted:
+            start_recording()
+
+
+def next_run() -> int:
+    """Returns a number that is above the `runid` of all objects that are loaded, and below that of later ones."""
+    return int(sys.modules["sqlalchemy.orm.loading"]._new_runid())
+
+
+def start_recording() -> None:
+    """Records the origins of what is loaded from now on, or from `watch` on if that has yet to be called."""
+    global _first_run, _is_recording, _is_wanted
+    _is_wanted = True
+    if _is_recording or missing_hook is not None or _first_run == float("inf"):
         return
-    mapper = sys.modules["sqlalchemy.orm"].Mapper
-    listen(mapper, "load", _on_load, raw=True)
-    listen(mapper, "refresh", _on_refresh, raw=True)
-    listen(mapper, "expire", _on_expire, raw=True)
-    _first_run = min(_first_run, sys.modules["sqlalchemy.orm.loading"]._new_runid())
+    for event, listener in (("load", _on_load), ("refresh", _on_refresh), ("expire", _on_expire)):
+        sys.modules["sqlalchemy.event"].listen(sys.modules["sqlalchemy.orm"].Mapper, event, listener, raw=True)
+    _is_recording = True
+    if _has_missed_filter:
+        _first_run = next_run()
+
+
+def on_statement(execution: Any) -> None:
+    """Notes whether a query has had a filter before the recording. Without any, all collections are complete."""
+    global _has_missed_filter
+    if _is_recording or _has_missed_filter or (statement := getattr(execution, "invoked_statement", None)) is None:
+        return
+    try:
+        if statement._is_lambda_element:
+            statement = statement._resolved
+        origin = Origin(statement._with_options, _own_options(execution.execution_options))
+        _has_missed_filter = origin.has_filters
+    except AttributeError:
+        _has_missed_filter = True
 
 
 def _find_missing_hook() -> str | None:
@@ -144,9 +186,18 @@ def of_attribute(state: Any, attribute: Any) -> Origin | None:
     if origin is None and state.runid is None:
         return kept
     if origin is None and state.runid < _first_run:
-        return kept if kept.loads(attribute) else None
+        return _guess(state, kept) if kept.loads(attribute) or kept.criteria else None
     # A lazy load has applied only their criteria.
     return Origin(kept.criteria) if kept.criteria else PLAIN
+
+
+def _guess(state: Any, kept: Origin) -> Origin:
+    kept.is_guess = True
+    if len(state.load_path) <= 1:
+        kept.statement = sys.modules["sqlalchemy"].select(state.mapper)
+        if kept.selected_mapper() is None:
+            kept.statement = None
+    return kept
 
 
 def recorded(state: Any, attribute: Any) -> Origin | None:
@@ -181,15 +232,19 @@ def _of_query(context: Any) -> Origin:
     return origin
 
 
+def _own_options(execution_options: Mapping[Any, Any]) -> dict[str, Any]:
+    return {
+        name: value
+        for name, value in execution_options.items()
+        if isinstance(name, str) and not name.startswith(("_", "sa_")) and name not in _OPTIONS_OF_ONE_QUERY
+    }
+
+
 def _describe(context: Any) -> Origin:
     statement = getattr(context, "user_passed_query", context.query)
     if statement._is_lambda_element:
         statement = statement._resolved
-    execution_options = {
-        name: value
-        for name, value in {**statement.get_execution_options(), **context.execution_options}.items()
-        if isinstance(name, str) and not name.startswith(("_", "sa_")) and name not in _OPTIONS_OF_ONE_QUERY
-    }
+    execution_options = _own_options({**statement.get_execution_options(), **context.execution_options})
     if not statement._with_options and not execution_options:
         return PLAIN
     origin = Origin(statement._with_options, execution_options)

@@ -3,6 +3,9 @@
 Expiring the objects is not enough: an async session or a detached object cannot load later, Pydantic reads an object's
 `__dict__`, and a collection would lose its filter. So this compares the objects with their rows, and replaces only what
 differs. It keeps the program's pending changes.
+
+It also keeps each version number. The program may store what it has computed from the old values, and only the old
+number lets SQLAlchemy refuse that.
 """
 
 from __future__ import annotations
@@ -37,10 +40,11 @@ class Reload:
     """Whether only a locking read sees the last holder's changes."""
     stale: list[Attribute] = field(default_factory=list)
     """The attributes that have kept their old value, because their query could not be repeated."""
+    outdated: list[Any] = field(default_factory=list)
+    """The states of the objects whose row has another version number."""
 
     def run(self, states: list[Any]) -> None:
         """Brings the objects with these states up to date."""
-        states = [state for state in states if not _checks_version(state)]
         with self.session.no_autoflush:
             for state, row in self.read_rows(states):
                 self._reload_columns(state, row)
@@ -75,11 +79,14 @@ class Reload:
     def _reload_columns(self, state: Any, row: dict[str, object] | None) -> None:
         """A row may be missing only because a listener filters queries, which `refresh` does not go by."""
         values = state.dict
+        version = version_key(state.mapper)
+        if version in values and row is not None and values[version] != row[version]:
+            self.outdated.append(state)
         keys = [
             each.key
             for each in state.mapper.column_attrs
             if each.key in values and (row is None or differs(each, values[each.key], row[each.key]))
-            if _is_unchanged(state, each) and not _has_own_expression(state, each)
+            if each.key != version and _is_unchanged(state, each) and not _has_own_expression(state, each)
         ]
         if not keys:
             return
@@ -139,6 +146,10 @@ class Reload:
                 # A query that has found the object without loading the attribute leaves that to a lazy load.
                 if _origins.recorded(state, attribute) is not origin and not _is_expression(attribute):
                     getattr(state.obj(), attribute.key)
+        except sys.modules["sqlalchemy.exc"].StatementError as error:
+            # A guess lacks the query's parameters.
+            if not origin.is_guess or isinstance(error, sys.modules["sqlalchemy.exc"].DBAPIError):
+                raise
         finally:
             for each, old in zip(attributes, old_values, strict=True):
                 self._settle(each, old, origin)
@@ -147,9 +158,10 @@ class Reload:
         """Puts the old value back, unless a different one has been loaded with a filter that is known to be right."""
         state, reloaded = attribute
         key = reloaded.key
+        is_certain = origin is not None and not origin.is_guess
         if key in state.dict and _is_same(reloaded, old, state.dict[key]):
             state.dict[key] = old
-        elif key not in state.dict or (origin is None and reloaded.direction.name != "MANYTOONE"):
+        elif key not in state.dict or (not is_certain and reloaded.direction.name != "MANYTOONE"):
             state.dict[key] = old
             state.expired_attributes.discard(key)
             self.stale.append(attribute)
@@ -162,6 +174,11 @@ class Reload:
 def differs(column: Any, old: object, new: object) -> bool:
     """Compares two values of a column, as a flush does."""
     return old is not new and column.columns[0].type.compare_values(old, new) is not True
+
+
+def version_key(mapper: Any) -> str | None:
+    """Returns the attribute of the mapper's ``version_id_col``, if it has one."""
+    return None if mapper.version_id_col is None else str(mapper.get_property_by_column(mapper.version_id_col).key)
 
 
 def is_collection(attribute: Any) -> bool:
@@ -177,11 +194,6 @@ def loads_alike_on_access(state: Any, attribute: Any) -> bool:
         return False
     origin = _origins.of_attribute(state, attribute)
     return origin is not None and not (origin.filters(attribute) or origin.criteria or origin.execution_options)
-
-
-def _checks_version(state: Any) -> bool:
-    """A new version number would let a pending change overwrite a newer row."""
-    return bool(state.modified) and state.mapper.version_id_col is not None
 
 
 def _is_expression(attribute: Any) -> bool:

@@ -11,9 +11,10 @@ from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterator, 
 from typing import Any, Literal, Protocol, TypeAlias, TypeVar
 
 from leasehold import _native, _signals
-from leasehold._db.kept import KeptLocks
+from leasehold._db.kept import KeptLocks, new_transaction_id
 from leasehold._db.pause import Pause
 from leasehold._event_loops import current_task
+from leasehold._mistakes import report_at_caller
 from leasehold._process import logger
 from leasehold.errors import Busy, ConfigError, LeaseholdError
 
@@ -24,8 +25,6 @@ Purpose: TypeAlias = Literal["call", "fences", "sweep"]
 
 EndStep: TypeAlias = Callable[[bool], Awaitable[None]]
 """A step after the end of a transaction."""
-
-_outer_ids = itertools.count(1)
 
 
 def refusal(problem: str, fix: str) -> ConfigError:
@@ -68,12 +67,15 @@ class BegunWork(Protocol):
     async def verify(self) -> None:
         """Raises unless the transaction, which is about to commit, still has this work."""
 
+    def check_schemas(self, schemas: list[str]) -> None:
+        """Refuses a write that a framework moves into other schemas than those for which the work claimed its key."""
+
 
 class Outer:
     """The outermost transaction of a connection. It keeps the leases of the work in it until it has ended."""
 
     def __init__(self, give_back: EndStep, *, is_enclosed: bool = False) -> None:
-        self.id = next(_outer_ids)
+        self.id = new_transaction_id()
         self._give_back = give_back
         self.is_enclosed = is_enclosed
         """Whether it stands for one call inside a transaction whose end is not followed, such as that of a test.
@@ -123,12 +125,21 @@ class Outer:
             self.is_fresh = False
         if effects.commits:
             self.refuse_commit_in_work()
+        if effects.commits_implicitly and any(work.is_running for work in self.works):
+            advice = "run it before or after the work, or replace TRUNCATE with DELETE"
+            report_at_caller("committing-statement", "before", ("django", "sqlalchemy", "sqlmodel"), advice=advice)
         for name, is_rollback in effects.savepoints:
             if is_rollback:
                 # An unknown savepoint is older than all the work.
                 del self.finished[self._savepoints.get(name, 0) :]
             else:
                 self._savepoints[name] = len(self.finished)
+
+    def before_translated_write(self, schemas: list[str]) -> None:
+        """Shows the running work a write that the framework moves into these schemas."""
+        for work in list(self._users):
+            if work.is_running:
+                work.check_schemas(schemas)
 
     def refuse_commit_in_work(self) -> None:
         """Raises if work is running."""
@@ -260,6 +271,10 @@ class Link(ABC):
     @abstractmethod
     async def read(self, queries: Callable[[], Awaitable[object]], is_clean: Callable[[], bool]) -> None:
         """Runs queries without `attach`. It ends only a transaction that they have begun."""
+
+    def probing(self) -> contextlib.AbstractContextManager[None]:
+        """Surrounds the queries of `read` that may write a row, and undo that again."""
+        return contextlib.nullcontext()
 
     def _borrow(self, outer: Outer) -> None:  # noqa: B027
         """Prepares the connection for a transaction of our own."""

@@ -5,24 +5,26 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from typing import Any, Literal, TypeAlias
+from typing import Literal, TypeAlias
 
 from leasehold import _grants, _native
+from leasehold._db import around
+from leasehold._db.around import Around
+from leasehold._db.kept import KeptLocks, Wait
 from leasehold._db.link import Link, refusal
 from leasehold._db.owners import Owner
 from leasehold._db.pause import Pause
 from leasehold._names import Named
-from leasehold.errors import Busy, LeaseLost
+from leasehold.errors import Busy
 
 Manner: TypeAlias = Literal["wait", "try", "fail_open"]
 """How a block acquires its lock."""
 
-_Pause: TypeAlias = Callable[[Pause], Awaitable[None]]
-_Wait: TypeAlias = Callable[["_native.Call[Any]"], Awaitable[Any]]
+PauseStep: TypeAlias = Callable[[Pause], Awaitable[None]]
 
 
 def start(lock: _native.Lock, manner: Manner) -> _native.Call[_native.Lease | None]:
-    """Starts to acquire a lock outside any work with `db`."""
+    """Starts to acquire a lock outside any transaction."""
     if manner == "try":
         return lock.try_acquire()
     if manner == "fail_open":
@@ -30,55 +32,75 @@ def start(lock: _native.Lock, manner: Manner) -> _native.Call[_native.Lease | No
     return lock.acquire()
 
 
-async def release(link: Link, lease: _native.Lease, is_committed: bool) -> None:
-    """Releases a lease after its transaction. A loss is of no interest after a rollback."""
-    try:
-        with _grants.ending(lease):
-            await link.wait(lease.release())
-    except LeaseLost:
-        if is_committed:
-            raise
-
-
-async def _connect(client: _native.Client, wait: _Wait) -> None:
+async def _connect(client: _native.Client, wait: Wait) -> None:
     """The limit of a wait depends on the lock's TTL, which the client's configuration may set."""
     if client.store is None:
         await wait(client.connect())
 
 
-async def limit_of_acquire(named: Named[_native.Lock], around: list[Owner], wait: _Wait) -> float | None:
-    """Returns how long `acquire()` waits inside work with `db`. It borrows nothing, because it has no block."""
+async def start_acquire(named: Named[_native.Lock], wait: Wait) -> _native.Call[_native.Lease]:
+    """Starts an `acquire()` that sets no limit. Inside a transaction it gets one, but has no block to borrow for."""
     lock = named.fixed
-    for work in around:
-        if lock.wait is None and work.caller == _grants.caller() and work.locks.native.is_kept(work.outer.id, lock):
-            raise refusal(
-                f"this transaction keeps the lock {named} until it ends, so `acquire` would wait for itself",
-                "take the lock in a `with` statement",
-            )
+    if named.is_unrelated or not (found := around.find()).ids:
+        return lock.acquire()
+    locks = found.own.shared_locks()
+    if lock.wait is None and any(locks.native.is_kept(transaction, lock) for transaction in found.own.ids):
+        raise refusal(
+            f"this transaction keeps the lock {named} until it ends, so `acquire` would wait for itself",
+            "take the lock in a `with` statement",
+        )
     await _connect(lock.client, wait)
-    return around[-1].locks.native.wait_limit([work.outer.id for work in around], lock)
+    return lock.acquire(locks.native.wait_limit(found.ids, lock), is_default_limit=lock.wait is None)
+
+
+def _transactions_of(found: Around, link: Link | None) -> list[tuple[int, bool]]:
+    """Returns the transactions that a block is in, and whether its caller itself does their work."""
+    transactions = [(transaction, transaction in found.own.ids) for transaction in found.ids]
+    if link is not None:
+        # A caller that is given the connection is in its transaction, whoever has begun that.
+        transactions += [(each.id, False) for each in found.inherited.applications if each.is_on(link.id)]
+        if link.outer is not None:
+            transactions.append((link.outer.id, False))
+    return transactions
 
 
 class Block:
-    """One `with` block of a lock, inside a transaction of `db` or with `db` itself.
+    """One `with` block of a lock, inside a transaction or with `db` itself.
 
     If `acquire` gives a lease, call `leave` at the end of the block.
     """
 
-    def __init__(self, lock: _native.Lock, manner: Manner, around: list[Owner], own: Owner | None = None) -> None:
+    def __init__(self, lock: _native.Lock, manner: Manner, found: Around, own: Owner | None = None) -> None:
         """`own` is the work of a lock with `db`, which has claimed its connection."""
         self._lock = lock
         self._manner = manner
-        self._around = around
         self._link = None if own is None else own.link
-        self._locks = (own or around[-1]).locks
-        self._keeper: Owner | None = None
-        """The work whose commit depends on the lease of a lock without `db`."""
+        self._locks = found.own.shared_locks() if own is None else own.locks
+        self._around = _transactions_of(found, self._link)
         self._native: _native.Block
-        self.is_kept = False
-        """After `leave`, whether the lease outlasts the block."""
+        self.has_borrowed_all = False
 
-    async def acquire(self, pause: _Pause, wait: _Wait) -> _native.Lease | None:
+    @staticmethod
+    def adopt(lock: _native.Lock, lease: _native.Lease, locks: KeptLocks, transactions: list[int]) -> bool:
+        """Lets transactions keep a lease as if a block of theirs had acquired it. The caller holds their mutex.
+
+        Returns `False` if they have one of its names already, or are waiting for one.
+        """
+        own = [(transaction, True) for transaction in transactions]
+        caller = hash(_grants.caller())
+        block = _native.Block(locks.native, lock, "try", around=own, caller=caller, connection=None, is_joined=False)
+        is_new = not any(locks.native.is_kept(transaction, lock) for transaction in transactions)
+        # The call would ask the store only if somebody waited for it.
+        is_adopted = is_new and isinstance(block.enter(0), _native.Call)
+        if is_adopted:
+            block.lease(lease)
+            for transaction in transactions:
+                block.keep(transaction)
+        block.leave()
+        locks.wake()
+        return is_adopted
+
+    async def acquire(self, pause: PauseStep, wait: Wait) -> _native.Lease | None:
         """Returns the block's lease, or `None` if it has none."""
         await _connect(self._lock.client, wait)
         self._native = self._describe()
@@ -89,39 +111,33 @@ class Block:
         finally:
             if lease is None:
                 # A cancelled release continues in the background.
-                for unused in self.leave():
+                for unused in self.leave()[0]:
                     unused.release().cancel()
         return lease
 
     def _describe(self) -> _native.Block:
         link = self._link
-        caller = _grants.caller()
-        transactions = [(work.outer.id, work.caller == caller) for work in self._around]
-        if link is not None and link.outer is not None:
-            transactions.append((link.outer.id, False))
         return _native.Block(
             self._locks.native,
             self._lock,
             self._manner,
-            around=transactions,
-            caller=hash(caller),
+            around=self._around,
+            caller=hash(_grants.caller()),
             connection=None if link is None else link.id,
             is_joined=link is not None and link.is_joined,
         )
 
-    async def _enter(self, pause: _Pause, wait: _Wait) -> _native.Lease | None:
-        running = [work for work in self._around if work.is_running]
+    async def _enter(self, pause: PauseStep, wait: Wait) -> _native.Lease | None:
         acquired = None
         if (call := await self._take_turns(pause)) is not None and (acquired := await wait(call)) is None:
             return None
+        self.has_borrowed_all = acquired is None
         with self._locks.mutex:
             lease = self._native.lease(acquired)
-            if self._link is None and running and self.keep_until(running[-1].outer.id):
-                self._keeper = running[-1]
             self._locks.wake()
         return lease
 
-    async def _take_turns(self, pause: _Pause) -> _native.Call[_native.Lease | None] | None:
+    async def _take_turns(self, pause: PauseStep) -> _native.Call[_native.Lease | None] | None:
         """Waits for other blocks of the lock. Returns the call that acquires what this one cannot borrow."""
         started_at = time.monotonic()
         waited = 0.0
@@ -149,18 +165,15 @@ class Block:
                 raise self._native.other_connection() from busy
             raise
 
-    def keep_until(self, transaction: int) -> bool:
-        """Keeps the leases of an exclusive lock until a transaction has ended. Returns whether it does."""
+    def keep_until(self, *transactions: int) -> None:
+        """Keeps the leases of an exclusive lock until these transactions have ended, if they share its kept locks."""
         with self._locks.mutex:
-            return transaction in self._locks.transactions and self._native.keep(transaction)
+            for transaction in self._locks.transactions.intersection(transactions):
+                self._native.keep(transaction)
 
-    def leave(self) -> list[_native.Lease]:
-        """Ends the block, and returns the leases that its caller must release."""
+    def leave(self) -> tuple[list[_native.Lease], list[_native.Lease]]:
+        """Ends the block. Returns the leases that its caller must release, and those that outlast it."""
         with self._locks.mutex:
             due, kept = self._native.leave()
             self._locks.wake()
-            if self._keeper is not None and self._keeper.outer.id in self._locks.transactions:
-                for lease in kept:
-                    self._keeper.keep(lease, has_db=False)
-        self.is_kept = bool(kept)
-        return due
+        return due, kept

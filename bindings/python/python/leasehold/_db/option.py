@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from leasehold import _milliseconds, _native, _options, _transactions
+from leasehold import _milliseconds, _native, _options
 from leasehold._base import Duration
-from leasehold._db import versions
+from leasehold._db import sqlalchemy_watch, versions
 from leasehold._db.async_drivers import Asyncpg, AsyncPsycopg
 from leasehold._db.dbapi import DbApi, driver_of
 from leasehold._db.django import Django
@@ -111,13 +111,13 @@ class Database:
         if max_idle is not None:
             _options.build(lambda given: _native.seconds(given.get("max_idle", 1)), {"max_idle": max_idle})
             _milliseconds.check("max_idle", max_idle, is_strict=is_strict)
-        if source is None:
+        if source is None or source is False:
             if max_idle is not None:
                 raise refusal("`max_idle` limits the transaction of `db`", "pass `db` too, or remove `max_idle`")
             return None
         if not _is_function(source) and not (_awaiting if is_async else _blocking)(source):
             raise _unsupported(source, is_async=is_async)
-        _transactions.watch_sessions()
+        sqlalchemy_watch.watch_sessions()
         return cls(source, max_idle)
 
     @property

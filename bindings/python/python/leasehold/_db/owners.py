@@ -65,6 +65,11 @@ class Owner(ABC):
     def awaits_commit(self) -> bool:
         """Whether it has ended, inside a transaction that has not."""
 
+    @property
+    @abstractmethod
+    def has_snapshot(self) -> bool:
+        """Whether MySQL answers its queries with the data of the transaction's first read."""
+
     @abstractmethod
     def note_statement(self, sql: str, *, is_own: bool) -> str | None:
         """Returns the table if a statement on its own connection writes one that was read on another."""

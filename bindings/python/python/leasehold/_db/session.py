@@ -137,6 +137,20 @@ class Orm(Alchemy):
                 if not is_clean() and not (self.is_joined or self.is_automatic):
                     self._connection.invalidate()
 
+    @contextlib.contextmanager
+    def probing(self) -> Iterator[None]:
+        """Afterwards, a session that had only read must still count as one."""
+        if self.is_automatic:
+            self._refuse_writes()
+        yield
+        if self.is_automatic:
+            writes.note_undone(self._connection)
+
+    def _refuse_writes(self) -> None:
+        connections = {entry[0] for entry in self._session.get_transaction()._connections.values()}
+        if any(map(writes.may_have_written, connections)):
+            raise _uncommitted_changes()
+
     def attach(self, purpose: Purpose) -> Outer:
         if self.is_joined:
             self._session.flush()
@@ -144,9 +158,7 @@ class Orm(Alchemy):
             self._connection = self._session.connection()
             self._check_autocommit()
         if self.is_automatic:
-            connections = {entry[0] for entry in self._session.get_transaction()._connections.values()}
-            if any(map(writes.may_have_written, connections)):
-                raise _uncommitted_changes()
+            self._refuse_writes()
             self.is_joined = purpose != "sweep" and not self._may_begin_anew(purpose)
         return super().attach(purpose)
 
@@ -288,7 +300,7 @@ class Orm(Alchemy):
         self.commit("")
 
     def after_fence(self) -> None:
-        self._guard = Guard(self._session)
+        self._guard = Guard(self._session, "during")
         self._guard.begin(may_expire=not self._connection.dialect.is_async)
 
     def after_work(self) -> None:
@@ -314,12 +326,16 @@ class Enclosed(Orm):
         # The work around this one may have another session on the same connection.
         is_in_work = bool(self._session.info.get(_INFO, self._state).working)
         super().inspect(outer if is_in_work else None)
-        if self.is_automatic and writes.has_session_written(self._session, self._bind):
-            raise _uncommitted_changes()
+        if self.is_automatic:
+            self._refuse_writes()
         self.is_automatic = not self.is_joined
         self.is_joined = True
         self.is_enclosed = outer is None
         self.outer = outer
+
+    def _refuse_writes(self) -> None:
+        if writes.has_session_written(self._session, self._bind):
+            raise _uncommitted_changes()
 
     @property
     def ends_outer(self) -> bool:
@@ -343,7 +359,7 @@ class Enclosed(Orm):
     def detach(self) -> None:
         if not self.is_automatic or self._state.has_committed:
             return
-        writes.forget_session_writes(self._bind)
+        writes.forget_writes(self._bind)
         if self._has_own_root and self._session.get_transaction() is self._joined_root:
             # By default, a rollback of the session would end the connection's transaction too.
             self._joined_root.close()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from abc import abstractmethod
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from importlib import import_module
 from typing import Any, TypeVar
 
@@ -22,6 +22,11 @@ _T = TypeVar("_T")
 
 _DIALECTS = {"postgresql": "postgres", "mysql": "mysql", "mariadb": "mysql", "sqlite": "sqlite"}
 _INFO = "leasehold"
+
+
+def _translated_schemas(options: Mapping[str, Any]) -> list[str]:
+    translation = options.get("schema_translate_map") or {}
+    return sorted({schema for schema in translation.values() if schema is not None})
 
 
 class Alchemy(BlockingLink):
@@ -72,14 +77,17 @@ class Alchemy(BlockingLink):
         return getattr(subject, "sync_connection", self._connection) is not self._connection
 
     def translated_schemas(self) -> list[str]:
-        translation = self._connection.get_execution_options().get("schema_translate_map") or {}
-        return [schema for schema in translation.values() if schema is not None]
+        return _translated_schemas(self._connection.get_execution_options())
 
     def _watch(self, outer: Outer) -> None:
         """Shows the connection's statements to `outer`, and checks its commit."""
 
-        def before_statement(connection: Any, cursor: object, statement: str, *_: object) -> None:
+        def before_statement(
+            connection: Any, cursor: object, statement: str, parameters: object, context: Any, *_: object
+        ) -> None:
             outer.before_statement(statement, connection.dialect.name)
+            if getattr(context, "is_crud", False):
+                outer.before_translated_write(_translated_schemas(context.execution_options))
 
         def before_commit(connection: Any) -> None:
             try:

@@ -6,14 +6,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from leasehold import _grants, _native
+from leasehold import _grants, _native, _origins
 from leasehold._base import Duration
-from leasehold._db import owners
+from leasehold._db import around, owners
+from leasehold._db.kept import release
 from leasehold._db.link import Link, only_logged, refusal
-from leasehold._db.lock_block import Block, release
+from leasehold._db.lock_block import Block
 from leasehold._db.option import Database
 from leasehold._db.work import Work
-from leasehold._mistakes import report_at_caller
 from leasehold._names import Named
 from leasehold.errors import Busy, ConfigError
 from leasehold.info import Skipped
@@ -60,11 +60,14 @@ class LockUse:
     db: Database
     is_optional: bool = False
 
+    def __post_init__(self) -> None:
+        _origins.start_recording()
+
     async def open(self, work: Work) -> _native.Lease | None:
         """Acquires the lock and begins the work. Returns `None` if it is optional and busy."""
         link = work.link
         async with work:
-            block = Block(self.named.fixed, "try" if self.is_optional else "wait", owners.around(), work)
+            block = Block(self.named.fixed, "try" if self.is_optional else "wait", around.find(), work)
             if (lease := await block.acquire(link.pause, link.wait)) is None:
                 return None
             try:
@@ -72,8 +75,8 @@ class LockUse:
                     work.parent.keep(lease, has_db=True)
                 await self._begin(work, block, lease)
             except BaseException:
-                for unused in block.leave():
-                    await only_logged(partial(release, link, unused), False)
+                for unused in block.leave()[0]:
+                    await only_logged(partial(release, link.wait, unused), False)
                 raise
             block.keep_until(work.outer.id)
             work.block = block
@@ -123,6 +126,7 @@ class OpenBlocks(Generic[_T]):
 async def open_job(work: Work, run: _native.JobRun, db: Database) -> Skipped | None:
     """Begins the work of a run, unless it has committed earlier. The caller ends only a run that has not succeeded."""
     link = work.link
+    work.has_key = True
 
     async def end(is_committed: bool) -> None:
         if not work.has_succeeded:
@@ -145,6 +149,19 @@ def check_usable(link: Link) -> None:
     """Raises what work on this link would, as far as that needs no statement."""
     parent = owners.enclosing(link)
     link.inspect(None if parent is None else parent.outer)
+
+
+def begin_job(job: _native.Job, link: Link) -> _native.Call[_native.JobRun | Skipped | _native.JobLookup]:
+    """Starts to begin a job with `db`. A wrong connection raises here, so that it does not count as a failed run."""
+    check_usable(link)
+    return job.begin_in(link.is_joined or link.is_automatic)
+
+
+async def look_for_job(link: Link, lookup: _native.JobLookup) -> None:
+    """Asks the database whether a job is done or running there. The marker and the lock may be another tenant's."""
+    work = Work(link)
+    async with work:
+        await work.look(lookup)
 
 
 def check_not_joined(link: Link, what: str) -> None:
@@ -185,6 +202,7 @@ async def forget_call(link: Link, key: _native.Idempotent) -> bool:
 async def open_call(work: Work, request: Request, db: Database) -> _native.IdempotentRun | str:
     """Takes the key and begins the work. Returns the stored JSON if that is done."""
     link = work.link
+    work.has_key = True
     key = ("call", id(request.source._client), request.name)
     async with work:
         held = link.outer.leases if link.outer else {}
@@ -192,7 +210,6 @@ async def open_call(work: Work, request: Request, db: Database) -> _native.Idemp
         is_again = key in held and not held[key][1].is_running
         begun: _native.IdempotentRun | str = held[key][0] if is_again else await _begin_call(work, request)
         if isinstance(begun, str):
-            _check_tenant(link, request)
             return begun
         run = begun
         again = (request.fingerprint, request.canonical) if is_again else None
@@ -204,17 +221,7 @@ async def open_call(work: Work, request: Request, db: Database) -> _native.Idemp
         )
         if stored is None or work.awaits_commit:
             work.outer.leases[key] = (run, work)
-        _check_tenant(link, request)
         return run if stored is None else stored
-
-
-def _check_tenant(link: Link, request: Request) -> None:
-    """Tenants of `schema_translate_map` share one `leasehold_done`, so each needs keys of its own."""
-    schemas = link.translated_schemas()
-    if schemas and not any(schema in request.name for schema in schemas):
-        is_strict = request.source._client.strict
-        setting = "`schema_translate_map`"
-        report_at_caller("key-without-tenant", "before", ("sqlalchemy",), is_strict=is_strict, setting=setting)
 
 
 async def _begin_call(work: Work, request: Request) -> _native.IdempotentRun | str:

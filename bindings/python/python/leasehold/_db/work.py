@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+import contextlib
 import sys
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, TypeAlias
 
 from leasehold import _native, _signals
-from leasehold._db import django_watch, owners, pending
+from leasehold._db import around, django_watch, owners, pending
 from leasehold._db.failures import describe, mysql_number
-from leasehold._db.kept import KeptLocks
+from leasehold._db.kept import release
 from leasehold._db.link import EndStep, Link, Purpose, only_logged, run_end_steps
-from leasehold._db.lock_block import Block, release
-from leasehold._mistakes import RunningWork
+from leasehold._db.lock_block import Block
+from leasehold._mistakes import RunningWork, report_at_caller
 from leasehold.errors import Busy, LeaseholdError
 
 _MakeNative: TypeAlias = "Callable[[], _native.Transaction | _native.Call[_native.Transaction]]"
+
+_TENANT_ADVICE = "choose the tenant before the call, or put its schema into the key or the job's name"
 
 
 class _End(NamedTuple):
@@ -107,7 +110,10 @@ class Work(owners.Owner):
         super().__init__(link, name=name, is_handed_on=is_handed_on)
         self.block: Block | None = None
         """The block of its lock, which ends with the work."""
+        self.has_key = False
+        """Whether it is a call or a job."""
         self.has_succeeded = False
+        self._schemas: list[str] = []
         self._phases: _Phases
         self._is_verified = False
         self._will_report = False
@@ -119,16 +125,20 @@ class Work(owners.Owner):
     def awaits_commit(self) -> bool:
         return self._has_left and bool(self.outer.works)
 
+    @property
+    def has_snapshot(self) -> bool:
+        return self._phases.transaction.has_snapshot
+
     async def __aenter__(self) -> None:
         """Takes the connection for the block, and beyond that if the work is then running."""
         try:
-            around = owners.around()
+            found = around.find()
             await owners.claim(self)
             self.link.inspect(None if self.parent is None else self.parent.outer)
-            if self.link.outer is not None and self.link.outer.works:
-                self.locks = self.link.outer.works[0].locks
-            else:
-                self.locks = around[-1].locks if around else KeptLocks()
+            earlier = [] if self.link.outer is None else self.link.outer.works
+            given = [each for each in found.inherited.applications if each.is_on(self.link.id)]
+            transactions = around.Transactions(found.own.works, [*given, *found.own.applications])
+            self.locks = transactions.shared_locks(earlier[0].locks if earlier else None)
         except BaseException:
             owners.release(self)
             raise
@@ -137,10 +147,29 @@ class Work(owners.Owner):
         if not self.is_running:
             owners.release(self)
 
-    async def look(self, lookup: _native.Lookup) -> None:
-        """Reads the row of a call that has no lease."""
+    async def look(self, lookup: _native.Lookup | _native.JobLookup) -> None:
+        """Reads the row of a call or job that has no lease."""
         phases = _Phases(self.link, lookup.transaction(self.link.dialect, self.link.placeholders))
-        await self.link.read(lambda: phases.run("look"), lambda: phases.is_clean)
+
+        async def read() -> None:
+            self._set_schema(phases.transaction)
+            self.connection = self.link.driver_connection
+            with self.link.probing() if isinstance(lookup, _native.JobLookup) else contextlib.nullcontext():
+                await phases.run("look")
+
+        await self.link.read(read, lambda: phases.is_clean)
+
+    def _set_schema(self, transaction: _native.Transaction) -> None:
+        """Tenants of `schema_translate_map` share one `leasehold_done`, whose rows must say whose they are."""
+        self._schemas = self.link.translated_schemas()
+        if self._schemas:
+            transaction.set_schema(",".join(self._schemas))
+
+    def check_schemas(self, schemas: list[str]) -> None:
+        unclaimed = [schema for schema in schemas if schema not in self._schemas and schema not in self.name]
+        if unclaimed and self.has_key:
+            details = {"setting": "`schema_translate_map`", "advice": _TENANT_ADVICE}
+            report_at_caller("changed-tenant", "during", ("sqlalchemy", "sqlmodel"), **details)
 
     async def open(self, native: _MakeNative, end_lease: EndStep | None, purpose: Purpose) -> str | None:
         """Begins. Returns the stored text if the work was committed earlier.
@@ -292,6 +321,7 @@ class Work(owners.Owner):
             transaction = native()
             if not isinstance(transaction, _native.Transaction):
                 transaction = await self.link.wait(transaction)
+            self._set_schema(transaction)
             self._phases = _Phases(self.link, transaction)
             self._running.begin(transaction)
         except BaseException:
@@ -300,7 +330,7 @@ class Work(owners.Owner):
 
     async def _release_kept(self, is_committed: bool) -> None:
         if leases := self.locks.end(self.outer.id):
-            await run_end_steps([partial(release, self.link, lease) for lease in leases], is_committed)
+            await run_end_steps([partial(release, self.link.wait, lease) for lease in leases], is_committed)
 
     async def _abort(self, error: BaseException) -> None:
         try:

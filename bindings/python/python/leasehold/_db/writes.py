@@ -19,14 +19,14 @@ _seen: weakref.WeakKeyDictionary[Any, _Seen] = weakref.WeakKeyDictionary()
 """By the transaction of a SQLAlchemy `Connection` whose server cannot tell. MySQL does not tell an ordinary user."""
 
 _written: weakref.WeakSet[Any] = weakref.WeakSet()
-"""The connections that have written since a session last began or ended its transaction on them."""
+"""The connections that have written since their own transaction began, or that of a session began or ended on them."""
 
 
 def on_begin(session: Any, transaction: Any, connection: Any) -> None:
     """Listens to the sessions' event `after_begin`."""
     if transaction.parent is not None:
         return
-    forget_session_writes(connection)
+    forget_writes(connection)
     if connection.dialect.name in ("mysql", "mariadb"):
         _seen.setdefault(connection.get_transaction(), _Seen())
 
@@ -35,7 +35,7 @@ def on_end(session: Any, transaction: Any) -> None:
     """Listens to the sessions' event `after_transaction_end`."""
     if transaction.parent is None:
         for connection in transaction._connections or ():
-            forget_session_writes(connection)
+            forget_writes(connection)
 
 
 def note_write(connection: Any) -> None:
@@ -43,9 +43,14 @@ def note_write(connection: Any) -> None:
     _written.add(connection)
 
 
-def forget_session_writes(connection: Any) -> None:
-    """Notes that no session has uncommitted writes on the connection."""
+def forget_writes(connection: Any) -> None:
+    """Notes that nobody but a test around the session has uncommitted writes on the connection."""
     _written.discard(connection)
+
+
+def has_written(connection: Any) -> bool:
+    """Returns whether the connection has written since `forget_writes`."""
+    return connection in _written
 
 
 def has_session_written(session: Any, connection: Any) -> bool:
@@ -70,6 +75,7 @@ def on_statement(connection: Any, effects: _native.Effects) -> None:
 
 def note_undone(connection: Any) -> None:
     """Notes that all writes were rolled back to a savepoint. PostgreSQL would go on reporting them."""
+    forget_writes(connection)
     if (transaction := connection.get_transaction()) is not None:
         _seen.setdefault(transaction, _Seen()).has_written = False
 

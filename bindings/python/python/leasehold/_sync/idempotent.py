@@ -13,9 +13,9 @@ from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._event_loops import check_blocking
 from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, Result
-from leasehold._mistakes import RunningWork
 from leasehold._sync.job import complete
 from leasehold._sync.wait import wait
+from leasehold._transactions import WorkWithoutDb
 from leasehold.errors import Busy
 
 _P = ParamSpec("_P")
@@ -105,7 +105,7 @@ def _call(request: Request, work: Callable[[IdempotentLease], _R]) -> _R:
     if isinstance(run, str):
         return cast(_R, request.replay(run))
     try:
-        with RunningWork():
+        with WorkWithoutDb(request.source._named, request.name):
             result = _perform(request, run, work)
     except BaseException:
         wait(run.fail())

@@ -7,24 +7,25 @@ import contextlib
 import inspect
 import threading
 from collections.abc import Callable, Iterator
-from typing import ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar, cast
 
 from leasehold import _base, _django, _jobs, _milliseconds, _native
 from leasehold._base import Duration
 from leasehold._db.blocking import run_blocking
 from leasehold._db.option import Database, for_calls_of
-from leasehold._db.uses import check_not_joined, check_usable, open_job
+from leasehold._db.uses import begin_job, check_not_joined, check_usable, look_for_job, open_job
 from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._event_loops import check_blocking
-from leasehold._mistakes import RunningWork
 from leasehold._names import Named
 from leasehold._sync.lock import LostEvent
 from leasehold._sync.wait import wait
+from leasehold._transactions import WorkWithoutDb, check_outside
 from leasehold.info import Ran, Skipped
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
+_T = TypeVar("_T")
 
 
 class JobRun(_base.JobLease):
@@ -101,6 +102,17 @@ def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun], _R]) 
     return Ran(value)
 
 
+def _settle(db: Database | None, call: _native.Call[_T | _native.JobLookup]) -> _T:
+    """Returns the outcome of a job's start. With `db`, the engine may first ask for the job's row."""
+    begun: Any = wait(call)
+    while db is not None and isinstance(begun, _native.JobLookup):
+        # A standby may have waited for hours.
+        _django.close_dead()
+        run_blocking(look_for_job(db.link(), begun))
+        begun = wait(begun.go_on())
+    return cast(_T, begun)
+
+
 class Job:
     """The same job as ``leasehold run NAME``: it obeys pauses, and each run is recorded. It can decorate a function.
 
@@ -156,18 +168,18 @@ class Job:
 
     def _run(self, native: _native.Job, db: Database | None, job: Callable[[JobRun], _R]) -> Ran[_R] | Skipped:
         check_blocking(is_strict=self._named.is_strict)
-        _jobs.check_start(self._named, db)
-        if db is not None:
-            # A wrong connection must not count as a failed run.
-            check_usable(db.link())
-        begun = wait(native.begin())
+        if db is None:
+            check_outside(self._named)
+        begun = _settle(db, native.begin() if db is None else begin_job(native, db.link()))
         while isinstance(begun, _native.JobRun):
             try:
                 if db is not None:
                     return _perform_in(db, begun, job)
                 return self._perform(begun, job)
             except Exception as error:
-                if (standby := _jobs.next_attempt(native, begun, error)) is None or (after := wait(standby)) is None:
+                if (standby := _jobs.next_attempt(native, begun, error)) is None or (
+                    after := _settle(db, standby)
+                ) is None:
                     raise
                 begun = after
                 _django.close_dead()
@@ -176,7 +188,7 @@ class Job:
     def _perform(self, run: _native.JobRun, job: Callable[[JobRun], _R]) -> Ran[_R]:
         lease = JobRun(run)
         try:
-            with RunningWork():
+            with WorkWithoutDb(self._named, run.name):
                 value = check_result(job(lease))
                 complete(value)
         except BaseException as error:
@@ -257,14 +269,18 @@ class Job:
         if stop is not None and inspect.iscoroutinefunction(stop.wait):
             raise TypeError("stop must be a threading.Event; an asyncio.Event needs a client from `leasehold.aio`")
         check_blocking(is_strict=self._named.is_strict)
-        if self._db is not None:
+        if self._db is None:
+            check_outside(self._named)
+        else:
             check_usable(link := self._db.link())
             check_not_joined(link, "schedule")
         with _jobs.logging_end(self._named):
             _jobs.check_threads(self._named)
-            schedule = wait(_native.Schedule.of(self._named.fixed, catch_up, stop_grace))
+            schedule = wait(
+                _native.Schedule.of(self._named.fixed, catch_up, stop_grace, reads_rows=self._db is not None)
+            )
             with _stopped_by(schedule, stop):
-                while not (stop is not None and stop.is_set()) and (run := wait(schedule.next_run())) is not None:
+                while not (stop is not None and stop.is_set()) and (run := self._next_run(schedule)) is not None:
                     self._fire(run, job)
 
     def _fire(self, run: _native.JobRun, job: Callable[[JobRun], object]) -> None:
@@ -276,3 +292,11 @@ class Job:
                     _perform_in(self._db, run, job)
         except Exception as error:
             _jobs.outlast(run, error)
+
+    def _next_run(self, schedule: _native.Schedule) -> _native.JobRun | None:
+        begun: Any = wait(schedule.next_run())
+        while self._db is not None and isinstance(begun, _native.JobLookup):
+            with _jobs.outlasting_lookup(self._named), _django.like_request():
+                run_blocking(look_for_job(self._db.link(), begun))
+            begun = wait(begun.go_on())
+        return cast("_native.JobRun | None", begun)

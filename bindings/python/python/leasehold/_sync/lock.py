@@ -10,7 +10,7 @@ from typing import Generic, NoReturn, ParamSpec, TypeVar, cast
 from leasehold import _base, _grants, _milliseconds, _native, _options, _unreleased
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
-from leasehold._db import lock_block, owners
+from leasehold._db import lock_block, plain_block
 from leasehold._db.blocking import pause_thread, run_blocking, wait_in_thread
 from leasehold._decorators import check_decorated, check_result
 from leasehold._event_loops import check_blocking
@@ -108,9 +108,9 @@ _E = TypeVar("_E", bound=_Held | None)
 def _enter_block(
     named: Named[_native.Lock], manner: lock_block.Manner, wrap: Callable[[_native.Lease], _L]
 ) -> _L | None:
-    if around := owners.around():
-        block = lock_block.Block(named.fixed, manner, around)
-        native = run_blocking(block.acquire(pause_thread, wait_in_thread))
+    if plain_block.is_needed(named):
+        block = plain_block.PlainBlock()
+        native = run_blocking(block.acquire(named, manner, pause_thread, wait_in_thread, is_async=False))
     else:
         block = None
         native = wait_for(lock_block.start(named.fixed, manner))
@@ -124,12 +124,10 @@ def _enter_block(
 class _ContextManager(Generic[_E]):
     """Holds what `_enter` returns for the length of a `with` block."""
 
-    __slots__ = ("_blocks", "_is_exclusive", "_is_strict")
+    __slots__ = ("_blocks",)
 
-    def __init__(self, *, is_strict: bool = False, is_exclusive: bool = True) -> None:
+    def __init__(self) -> None:
         self._blocks: Blocks[_Held | None] = Blocks()
-        self._is_strict = is_strict
-        self._is_exclusive = is_exclusive
 
     def _enter(self) -> _E:
         raise NotImplementedError
@@ -137,8 +135,6 @@ class _ContextManager(Generic[_E]):
     def __enter__(self) -> _E:
         lease = self._enter()
         try:
-            if self._is_strict and self._is_exclusive and lease is not None:
-                _base.check_entry(lease)
             self._blocks.enter(lease)
         except BaseException:
             _base.give_up(lease)
@@ -161,7 +157,7 @@ class _ContextManager(Generic[_E]):
         if not ended:
             _base.report_unmatched_exit(self._blocks.undecided(), error)
         leases: list[_base.Held] = [lease for lease in ended if lease is not None]
-        due = _base.end_blocks(leases, error, is_exclusive=self._is_exclusive, is_strict=self._is_strict)
+        due = _base.end_blocks(leases, error)
         # If one release raises, dropping the other calls completes them in the background.
         for native, release in [(native, native.release()) for native in due]:
             try:
@@ -196,7 +192,7 @@ class Lock(_ContextManager[_L]):
     __slots__ = ("_named", "_wrap")
 
     def __init__(self, named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L]) -> None:
-        super().__init__(is_strict=named.is_strict, is_exclusive=named.is_exclusive)
+        super().__init__()
         self._named = named
         self._wrap = wrap
 
@@ -219,9 +215,8 @@ class Lock(_ContextManager[_L]):
         _options.refuse(unknown)
         _milliseconds.check("wait", wait, is_strict=self._named.is_strict)
         check_blocking(is_strict=self._named.is_strict)
-        if wait is None and (around := owners.around()):
-            limit = run_blocking(lock_block.limit_of_acquire(self._named, around, wait_in_thread))
-            call = self._native.acquire(limit, is_default_limit=True)
+        if wait is None and plain_block.is_needed(self._named):
+            call = run_blocking(lock_block.start_acquire(self._named, wait_in_thread))
         else:
             call = self._native.acquire(wait)
         return _unreleased.keep(self._wrap(wait_for(call)))
@@ -262,7 +257,7 @@ class OptionalLock(_ContextManager[_L | None], _base.NeedsWith):
     def __init__(
         self, named: Named[_native.Lock], manner: lock_block.Manner, wrap: Callable[[_native.Lease], _L]
     ) -> None:
-        super().__init__(is_strict=named.is_strict, is_exclusive=named.is_exclusive)
+        super().__init__()
         # This refuses a name that is a function.
         self._native = named.fixed
         self._named = named

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from leasehold import _base, _native, _unreleased
+from leasehold._db.plain_block import PlainBlock
 from leasehold._sync.lock import Lease, _ContextManager
 from leasehold._sync.wait import wait
 
@@ -24,4 +25,6 @@ class Takeover(_ContextManager[Lease], _base.NeedsWith):
         return _unreleased.keep(Lease(wait(self._native.acquire())))
 
     def _enter(self) -> Lease:
-        return Lease(wait(self._native.acquire()))
+        lease = Lease(wait(self._native.acquire()))
+        lease._block = PlainBlock(lease._native)
+        return lease

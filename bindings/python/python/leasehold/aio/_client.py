@@ -89,8 +89,15 @@ class _Locks:
         def describe(name: str) -> _native.Lock:
             return _options.build(partial(_native.Lock, self._client, self._scope, [name], kind), rest)
 
-        is_exclusive = kind in ("mutex", "write", 1)
-        named = Named(describe, name, is_strict=is_strict, is_exclusive=is_exclusive, is_verbatim=is_verbatim)
+        is_exclusive = kind in ("mutex", "write")
+        named = Named(
+            describe,
+            name,
+            is_strict=is_strict,
+            is_exclusive=is_exclusive,
+            is_unrelated=options.get("db") is False,
+            is_verbatim=is_verbatim,
+        )
         return _db_lock.describe(named, Lease, on_lost, db)
 
     def lock(self, name: Name, **options: Unpack[LockOptions]) -> Lock[Lease]:
@@ -164,6 +171,7 @@ class Client(_Locks, _base.BaseClient):
             *names,
             is_strict=is_strict,
             takes_many=True,
+            is_unrelated=options.get("db") is False,
             is_verbatim=is_verbatim,
         )
         return _db_lock.describe(named, LeaseSet, on_lost, db)

@@ -13,7 +13,7 @@ from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_function, check_result
 from leasehold._event_loops import check_abandoned_thread
 from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, Result
-from leasehold._mistakes import RunningWork
+from leasehold._transactions import WorkWithoutDb
 from leasehold.aio._db_lock import clean_up
 from leasehold.aio._job import complete
 from leasehold.aio._losses import Postponement, await_cancellations
@@ -121,7 +121,7 @@ async def _call_once(request: Request, work: Callable[[IdempotentLease], Awaitab
     if isinstance(run, str):
         return cast(_R, request.replay(run))
     try:
-        with RunningWork():
+        with WorkWithoutDb(request.source._named, request.name):
             result = await _perform(request, run, work)
     except GeneratorExit:
         # A coroutine that is being closed cannot wait. The engine releases a dropped lease in the background.

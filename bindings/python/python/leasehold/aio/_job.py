@@ -7,16 +7,16 @@ import concurrent.futures
 import inspect
 import sys
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar, cast
 
 from leasehold import _base, _django, _jobs, _milliseconds, _native
 from leasehold._base import Duration
 from leasehold._db.option import Database, for_calls_of
-from leasehold._db.uses import check_not_joined, check_usable, open_job
+from leasehold._db.uses import begin_job, check_not_joined, check_usable, look_for_job, open_job
 from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_function, check_result
-from leasehold._mistakes import RunningWork
 from leasehold._names import Named
+from leasehold._transactions import WorkWithoutDb, check_outside
 from leasehold.aio._db_lock import clean_up
 from leasehold.aio._lock import LostEvent
 from leasehold.aio._losses import LossWatcher
@@ -25,6 +25,7 @@ from leasehold.info import Ran, Skipped
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
+_T = TypeVar("_T")
 
 
 class JobRun(_base.JobLease):
@@ -117,6 +118,16 @@ async def _perform_in(db: Database, run: _native.JobRun, job: Callable[[JobRun],
     return Ran(value)
 
 
+async def _settle(db: Database | None, call: _native.Call[_T | _native.JobLookup]) -> _T:
+    """Returns the outcome of a job's start. With `db`, the engine may first ask for the job's row."""
+    begun: Any = await wait(call)
+    while db is not None and isinstance(begun, _native.JobLookup):
+        link = db.async_link()
+        await link.run(look_for_job(link, begun))
+        begun = await wait(begun.go_on())
+    return cast(_T, begun)
+
+
 class Job:
     """A job, as `leasehold.Job` is. A loss or `at_most` cancels its function, and `run` then raises `LeaseLost`."""
 
@@ -146,11 +157,9 @@ class Job:
     async def _run(
         self, native: _native.Job, db: Database | None, job: Callable[[JobRun], Awaitable[_R]]
     ) -> Ran[_R] | Skipped:
-        _jobs.check_start(self._named, db)
-        if db is not None:
-            # A wrong connection must not count as a failed run.
-            check_usable(db.async_link())
-        begun = await wait(native.begin())
+        if db is None:
+            check_outside(self._named)
+        begun = await _settle(db, native.begin() if db is None else begin_job(native, db.async_link()))
         attempt = job
         while isinstance(begun, _native.JobRun):
             try:
@@ -159,7 +168,7 @@ class Job:
                 return await self._perform(begun, attempt)
             except Exception as error:
                 standby = _jobs.next_attempt(native, begun, error)
-                if standby is None or (after := await wait(standby)) is None:
+                if standby is None or (after := await _settle(db, standby)) is None:
                     raise
                 begun = after
                 attempt = _django.reconnecting(job)
@@ -171,7 +180,7 @@ class Job:
         watcher = None
         try:
             watcher = LossWatcher(lease, "cancel")
-            with RunningWork():
+            with WorkWithoutDb(self._named, run.name):
                 result = job(lease)
                 # A plain function has done its work by now, so it must be marked as done too.
                 value = check_result(await result if inspect.isawaitable(result) else result)
@@ -242,7 +251,9 @@ class Job:
         check_function(job, is_async=True)
         if stop is not None and not inspect.iscoroutinefunction(stop.wait):
             raise TypeError("stop must be an asyncio.Event")
-        if self._db is not None:
+        if self._db is None:
+            check_outside(self._named)
+        else:
             check_usable(link := self._db.async_link())
             check_not_joined(link, "schedule")
         with _jobs.logging_end(self._named):
@@ -256,12 +267,14 @@ class Job:
         stop: asyncio.Event,
         stop_grace: Duration | None,
     ) -> None:
-        schedule = await wait(_native.Schedule.of(self._named.fixed, catch_up, stop_grace))
+        schedule = await wait(
+            _native.Schedule.of(self._named.fixed, catch_up, stop_grace, reads_rows=self._db is not None)
+        )
         stopper = asyncio.create_task(stop.wait())
         stopper.add_done_callback(lambda _: schedule.stop())
         earlier_cancellations = _cancellations()
         try:
-            while not stop.is_set() and (run := await wait(schedule.next_run())) is not None:
+            while not stop.is_set() and (run := await self._next_run(schedule)) is not None:
                 try:
                     await (self._perform(run, job) if self._db is None else _perform_in(self._db, run, job))
                 except Exception as error:
@@ -272,3 +285,12 @@ class Job:
         finally:
             if not stopper.get_loop().is_closed():
                 stopper.cancel()
+
+    async def _next_run(self, schedule: _native.Schedule) -> _native.JobRun | None:
+        begun: Any = await wait(schedule.next_run())
+        while self._db is not None and isinstance(begun, _native.JobLookup):
+            with _jobs.outlasting_lookup(self._named):
+                link = self._db.async_link()
+                await link.run(look_for_job(link, begun))
+            begun = await wait(begun.go_on())
+        return cast("_native.JobRun | None", begun)

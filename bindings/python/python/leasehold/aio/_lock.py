@@ -9,7 +9,7 @@ from typing import Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, cast
 from leasehold import _base, _grants, _milliseconds, _native, _options, _unreleased
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
-from leasehold._db import lock_block, owners
+from leasehold._db import lock_block, plain_block
 from leasehold._db.pause import Pause
 from leasehold._decorators import check_decorated, check_result
 from leasehold._names import Named
@@ -82,9 +82,9 @@ _E = TypeVar("_E", bound=_Held | None)
 async def _enter_block(
     named: Named[_native.Lock], manner: lock_block.Manner, wrap: Callable[[_native.Lease], _L]
 ) -> _L | None:
-    if around := owners.around():
-        block = lock_block.Block(named.fixed, manner, around)
-        native = await block.acquire(Pause.wait_async, wait_for)
+    if plain_block.is_needed(named):
+        block = plain_block.PlainBlock()
+        native = await block.acquire(named, manner, Pause.wait_async, wait_for, is_async=True)
     else:
         block = None
         native = await wait_for(lock_block.start(named.fixed, manner))
@@ -98,11 +98,9 @@ async def _enter_block(
 class _ContextManager(Generic[_E]):
     """Holds what `_enter` returns for the length of an `async with` block."""
 
-    __slots__ = ("_blocks", "_is_exclusive", "_is_strict", "_on_lost")
+    __slots__ = ("_blocks", "_on_lost")
 
-    def __init__(self, on_lost: OnLost, *, is_strict: bool = False, is_exclusive: bool = True) -> None:
-        self._is_strict = is_strict
-        self._is_exclusive = is_exclusive
+    def __init__(self, on_lost: OnLost) -> None:
         self._on_lost = check_on_lost(on_lost)
         self._blocks: Blocks[tuple[_Held | None, LossWatcher]] = Blocks()
 
@@ -112,8 +110,6 @@ class _ContextManager(Generic[_E]):
     async def __aenter__(self) -> _E:
         lease = await self._enter()
         try:
-            if self._is_strict and self._is_exclusive and lease is not None:
-                _base.check_entry(lease)
             self._blocks.enter((lease, LossWatcher(lease, self._on_lost)))
         except BaseException:
             _base.give_up(lease)
@@ -140,7 +136,7 @@ class _ContextManager(Generic[_E]):
         for _, watcher in ended:
             error = watcher.stop(error)
         leases: list[_base.Held] = [lease for lease, _ in ended if lease is not None]
-        due = _base.end_blocks(leases, body_error, is_exclusive=self._is_exclusive, is_strict=self._is_strict)
+        due = _base.end_blocks(leases, body_error)
         # If one release raises, dropping the other calls completes them in the background.
         for native, release in [(native, native.release()) for native in due]:
             try:
@@ -160,7 +156,7 @@ class Lock(_ContextManager[_L]):
     __slots__ = ("_named", "_wrap")
 
     def __init__(self, named: Named[_native.Lock], wrap: Callable[[_native.Lease], _L], on_lost: OnLost) -> None:
-        super().__init__(on_lost, is_strict=named.is_strict, is_exclusive=named.is_exclusive)
+        super().__init__(on_lost)
         self._named = named
         self._wrap = wrap
 
@@ -175,9 +171,8 @@ class Lock(_ContextManager[_L]):
         """Waits for the lock, as `leasehold.Lock.acquire` does."""
         _options.refuse(unknown)
         _milliseconds.check("wait", wait, is_strict=self._named.is_strict)
-        if wait is None and (around := owners.around()):
-            limit = await lock_block.limit_of_acquire(self._named, around, wait_for)
-            call = self._native.acquire(limit, is_default_limit=True)
+        if wait is None and plain_block.is_needed(self._named):
+            call = await lock_block.start_acquire(self._named, wait_for)
         else:
             call = self._native.acquire(wait)
         return _unreleased.keep(self._wrap(await wait_for(call)))
@@ -224,7 +219,7 @@ class OptionalLock(_ContextManager[_L | None], _base.NeedsWith):
         wrap: Callable[[_native.Lease], _L],
         on_lost: OnLost,
     ) -> None:
-        super().__init__(on_lost, is_strict=named.is_strict, is_exclusive=named.is_exclusive)
+        super().__init__(on_lost)
         # This refuses a name that is a function.
         self._native = named.fixed
         self._named = named

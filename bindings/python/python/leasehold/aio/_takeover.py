@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from leasehold import _base, _native, _unreleased
+from leasehold._db.plain_block import PlainBlock
 from leasehold.aio._lock import Lease, _ContextManager
 from leasehold.aio._losses import OnLost
 from leasehold.aio._wait import wait
@@ -20,4 +21,6 @@ class Takeover(_ContextManager[Lease], _base.NeedsWith):
         return _unreleased.keep(Lease(await wait(self._native.acquire())))
 
     async def _enter(self) -> Lease:
-        return Lease(await wait(self._native.acquire()))
+        lease = Lease(await wait(self._native.acquire()))
+        lease._block = PlainBlock(lease._native)
+        return lease
