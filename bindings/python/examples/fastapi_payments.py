@@ -48,7 +48,6 @@ async def open_session() -> AsyncGenerator[AsyncSession, None]:
     lambda account, idempotency_key: f"charge:{account}:{idempotency_key}",
     fingerprint=lambda amount: amount,
     db=lambda session: session,
-    remember="forever",
 )
 async def charge(
     account: int,

@@ -35,7 +35,7 @@ settings.configure(
     LOGGING_CONFIG=None,
 )
 locks = leasehold.connect(os.environ["STORE_URL"])
-OPTIONS = {"db": connection} if os.environ["USE_DB"] == "true" else {}
+OPTIONS = {"db": connection} if os.environ["USE_DB"] == "true" else {"db": False}
 
 
 class Declined(Exception):

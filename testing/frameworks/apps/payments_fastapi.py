@@ -18,7 +18,7 @@ SERIALIZATION_FAILURE = "40001"
 app = FastAPI(default_response_class=PlainTextResponse)
 locks = leasehold.aio.Client(os.environ["STORE_URL"])
 Session = async_sessionmaker(create_async_engine(os.environ["DATABASE_URL"].replace(":", "ql+asyncpg:", 1)))
-OPTIONS = {"db": lambda session: session} if os.environ["USE_DB"] == "true" else {}
+OPTIONS = {"db": lambda session: session} if os.environ["USE_DB"] == "true" else {"db": False}
 
 
 class Base(DeclarativeBase):
