@@ -80,7 +80,7 @@ class Reload:
         """A row may be missing only because a listener filters queries, which `refresh` does not go by."""
         values = state.dict
         version = version_key(state.mapper)
-        if version in values and row is not None and values[version] != row[version]:
+        if version is not None and version in values and row is not None and values[version] != row[version]:
             self.outdated.append(state)
         keys = [
             each.key

@@ -29,7 +29,7 @@ class WorkWithoutDb(RunningWork):
             self._section = sections.of_work.enter(name)
 
     def __exit__(self, kind: object = None, *_: object) -> None:
-        self.end()
+        self.has_ended = True
         if (section := self._section) is not None:
             section.has_ended = True
             # The work has left its own writes uncommitted. An error would make its caller repeat it.

@@ -20,6 +20,14 @@ _REPEATABLE_READ = "REPEATABLE READ"
 _TRANSACTION = "_leasehold_transaction"
 """The attribute of a `Connection`, or of a session's outermost transaction."""
 
+_ENDINGS = {
+    "_commit_impl": True,
+    "_commit_twophase_impl": True,
+    "_rollback_impl": False,
+    "_rollback_twophase_impl": False,
+}
+"""The methods that end the transaction of a `Connection`, and whether each commits."""
+
 is_watching = False
 
 
@@ -99,7 +107,7 @@ class _OfSession(_Transaction):
             is_explicit = getattr(getattr(root, "origin", None), "name", "AUTOBEGIN") != "AUTOBEGIN"
             if is_explicit or any(map(writes.has_written, self.connections)):
                 return True
-        return bool(session.new or session.dirty or session.deleted)
+        return bool(session.new or session.deleted or session.identity_map.check_modified())
 
     def is_on(self, connection_id: int) -> bool:
         root = self._root()
@@ -141,22 +149,21 @@ class _OfConnection(_Transaction):
     def use_locks(self, locks: KeptLocks) -> KeptLocks:
         """A connection has events before its commit and rollback, but none after them."""
         for connection in self.connections:
-            if "_commit_impl" not in vars(connection):
-                connection._commit_impl = _ending(connection, "_commit_impl", is_commit=True)
-                connection._rollback_impl = _ending(connection, "_rollback_impl", is_commit=False)
+            for method in _ENDINGS.keys() - vars(connection).keys():
+                setattr(connection, method, _ending(connection, method))
         return super().use_locks(locks)
 
 
-def _ending(connection: Any, method: str, *, is_commit: bool) -> Callable[[], None]:
+def _ending(connection: Any, method: str) -> Callable[..., None]:
     """Wraps a method of a connection, without a reference cycle that would keep a dropped one out of its pool."""
     reference = weakref.ref(connection)
     original = getattr(type(connection), method)
 
-    def end() -> None:
+    def end(*args: object, **kwargs: object) -> None:
         is_committed = False
         try:
-            original(reference())
-            is_committed = is_commit
+            original(reference(), *args, **kwargs)
+            is_committed = _ENDINGS[method]
         finally:
             if isinstance(transaction := getattr(reference(), _TRANSACTION), _OfConnection):
                 transaction.end(is_committed=is_committed)
@@ -210,7 +217,8 @@ def _listen(target: type, event: str, listener: Callable[..., None], **options: 
 
 
 def _of_root(root: Any) -> _Transaction:
-    if (transaction := vars(root).get(_TRANSACTION)) is None:
+    transaction: _Transaction | None = vars(root).get(_TRANSACTION)
+    if transaction is None:
         transaction = vars(root)[_TRANSACTION] = _OfSession(root)
         application.follow(transaction, is_own=True)
     return transaction

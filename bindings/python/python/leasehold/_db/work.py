@@ -10,6 +10,7 @@ from typing import NamedTuple, TypeAlias
 
 from leasehold import _native, _signals
 from leasehold._db import around, django_watch, owners, pending
+from leasehold._db.application import LIBRARIES
 from leasehold._db.failures import describe, mysql_number
 from leasehold._db.kept import release
 from leasehold._db.link import EndStep, Link, Purpose, only_logged, run_end_steps
@@ -18,8 +19,6 @@ from leasehold._mistakes import RunningWork, report_at_caller
 from leasehold.errors import Busy, LeaseholdError
 
 _MakeNative: TypeAlias = "Callable[[], _native.Transaction | _native.Call[_native.Transaction]]"
-
-_TENANT_ADVICE = "choose the tenant before the call, or put its schema into the key or the job's name"
 
 
 class _End(NamedTuple):
@@ -168,8 +167,8 @@ class Work(owners.Owner):
     def check_schemas(self, schemas: list[str]) -> None:
         unclaimed = [schema for schema in schemas if schema not in self._schemas and schema not in self.name]
         if unclaimed and self.has_key:
-            details = {"setting": "`schema_translate_map`", "advice": _TENANT_ADVICE}
-            report_at_caller("changed-tenant", "during", ("sqlalchemy", "sqlmodel"), **details)
+            advice = "choose the tenant before the call, or put its schema into the key or the job's name"
+            report_at_caller("changed-tenant", "during", LIBRARIES, setting="`schema_translate_map`", advice=advice)
 
     async def open(self, native: _MakeNative, end_lease: EndStep | None, purpose: Purpose) -> str | None:
         """Begins. Returns the stored text if the work was committed earlier.
