@@ -38,9 +38,10 @@ _DEFERRED = (*_GENERATED_MANAGERS, types.CoroutineType, types.GeneratorType, typ
 def check_function(function: Callable[..., object], *, is_async: bool) -> None:
     """Rejects a function whose body would run after its call, and so without the lock. Guards its own retries."""
     check_before_each_try(function)
-    if type(function) is types.FunctionType and not vars(function):
+    plain = function.__func__ if isinstance(function, types.MethodType) else function
+    if type(plain) is types.FunctionType and not vars(plain):
         # The code shows the kind of a function that is neither wrapped nor marked.
-        if not function.__code__.co_flags & (_GENERATOR if is_async else _GENERATOR | inspect.CO_COROUTINE):
+        if not plain.__code__.co_flags & (_GENERATOR if is_async else _GENERATOR | inspect.CO_COROUTINE):
             return
     elif not callable(function):
         raise TypeError(f"expected a function, not {type(function).__name__}")
