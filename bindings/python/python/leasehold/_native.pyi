@@ -12,6 +12,7 @@ __all__ = [
     "DATABASE_CODE",
     "DONE_SQL",
     "FENCE_SQL",
+    "ISOLATION_SQL",
     "MYSQL_HIGHEST_TOKEN",
     "PROCESS_SQL",
     "STALE_TOKEN_CODE",
