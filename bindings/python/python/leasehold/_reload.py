@@ -91,7 +91,7 @@ class Reload:
         if not keys:
             return
         try:
-            self.session.refresh(state.obj(), keys, with_for_update=self.has_snapshot)
+            self._refresh(state, keys)
         except sys.modules["sqlalchemy.exc"].InvalidRequestError:
             if row is not None:
                 raise
@@ -99,6 +99,16 @@ class Reload:
                 # With its relationships unloaded first, the expiry does not cascade to objects that have changes.
                 self.session.expire(state.obj(), state.dict.keys() & state.mapper.attrs.keys())
                 self.session.expire(state.obj())
+
+    def _refresh(self, state: Any, keys: list[str]) -> None:
+        version = version_key(state.mapper)
+        if version is None or not self.has_snapshot:
+            self.session.refresh(state.obj(), keys, with_for_update=self.has_snapshot)
+        elif version not in state.committed_state:
+            # A locking refresh must select the version number too.
+            old = {version: state.dict[version]} if version in state.dict else {}
+            self.session.refresh(state.obj(), [*keys, version], with_for_update=True)
+            state.dict.update(old)
 
     def _reload_attributes(self, states: list[Any]) -> None:
         filtered: dict[Origin, list[Attribute]] = {}
