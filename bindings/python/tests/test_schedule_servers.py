@@ -70,7 +70,7 @@ def test_a_schedule_obeys_conn_max_age_outside_atomic_blocks(python):
     code = """
     def fire(name):
         stop = threading.Event()
-        leasehold.connect(URL).job(name, period="1s").schedule(lambda: (query(), stop.set()), stop=stop)
+        leasehold.connect(URL).job(name, period="1s", db=False).schedule(lambda: (query(), stop.set()), stop=stop)
     fire("a")
     print(connection.connection is None)
     with transaction.atomic():
