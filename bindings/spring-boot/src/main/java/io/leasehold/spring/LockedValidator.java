@@ -82,6 +82,9 @@ final class LockedValidator implements BeanPostProcessor, SmartInitializingSingl
         List<Method> methods = methodsOf(type, kind);
         for (Method method : methods) {
             beans.getBean(kind.advisor()).describe(method, type);
+            if (Declarations.annotations(method).get(kind.annotation()).getBoolean("db")) {
+                RollbackRules.checkDeclared(Declarations.title(kind.annotation(), method), method, type, beans);
+            }
             if (kind.annotation() == Locked.class) {
                 LockedMethod.refuseIfScheduled(method);
             } else if (kind.annotation() == LockedJob.class) {

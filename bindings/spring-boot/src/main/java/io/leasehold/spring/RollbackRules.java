@@ -1,22 +1,27 @@
 package io.leasehold.spring;
 
 import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
 import java.util.Map;
 import java.util.Optional;
 import java.util.function.Predicate;
 import java.util.stream.Stream;
+import org.springframework.beans.factory.BeanFactory;
 import org.springframework.core.KotlinDetector;
+import org.springframework.objenesis.SpringObjenesis;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.interceptor.NoRollbackRuleAttribute;
 import org.springframework.transaction.interceptor.RollbackRuleAttribute;
 import org.springframework.transaction.interceptor.RuleBasedTransactionAttribute;
+import org.springframework.transaction.interceptor.TransactionAttribute;
+import org.springframework.transaction.interceptor.TransactionAttributeSource;
 import org.springframework.util.ClassUtils;
 
-/**
- * Refuses a transaction that asks for a commit after an exception, where {@code db} rolls back. Spring's default for
- * checked exceptions is no such request.
- */
+/** Refuses a transaction that would commit after an exception, where {@code db} rolls back. */
 final class RollbackRules {
+    /** Spring's rules judge only an instance, and an exception may have any constructor. */
+    private static final SpringObjenesis INSTANCES = new SpringObjenesis();
+
     private RollbackRules() {
     }
 
@@ -31,6 +36,28 @@ final class RollbackRules {
                         "declaration", "a transaction that would commit after " + rule.getExceptionName(),
                         "advice", "remove noRollbackFor; to commit, catch the exception in the method and return a"
                                 + " result, or write that part in a method with REQUIRES_NEW"));
+            }
+        }
+    }
+
+    /**
+     * Refuses a method whose checked exception no rule covers. Spring commits after such an exception, which a program
+     * may rely on to keep a record of a failure. The application's own source has its defaults, such as
+     * {@code rollbackOn = ALL_EXCEPTIONS}.
+     */
+    static void checkDeclared(String title, Method method, Class<?> beanClass, BeanFactory beans) {
+        TransactionAttributeSource source = beans.getBeanProvider(TransactionAttributeSource.class).getIfUnique();
+        TransactionAttribute rules = source == null ? null : source.getTransactionAttribute(method, beanClass);
+        if (rules == null) {
+            return;
+        }
+        for (Class<?> type : method.getExceptionTypes()) {
+            boolean isAbstract = Modifier.isAbstract(type.getModifiers());
+            if (!isAbstract && !rules.rollbackOn((Throwable) INSTANCES.newInstance(type))) {
+                Reports.refuse("commit-after-exception", Map.of("function", title,
+                        "declaration", "a transaction that would commit after " + type.getName(),
+                        "advice", "add rollbackFor = Exception.class; to commit, catch the exception in the method and"
+                                + " return a result"));
             }
         }
     }

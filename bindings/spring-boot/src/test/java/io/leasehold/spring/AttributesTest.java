@@ -20,16 +20,20 @@ import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.annotation.EnableTransactionManagement;
 import org.springframework.transaction.annotation.Isolation;
 import org.springframework.transaction.annotation.Propagation;
+import org.springframework.transaction.annotation.RollbackOn;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.util.ReflectionUtils;
 
@@ -60,10 +64,25 @@ class AttributesTest extends WithLedger {
         abstract void ofJakarta();
     }
 
+    static class Checked {
+        @Transactional
+        @Idempotent(value = "'pin'", db = true)
+        public void verifyPin() throws IOException {
+        }
+    }
+
+    @EnableTransactionManagement(rollbackOn = RollbackOn.ALL_EXCEPTIONS)
+    static class AlwaysRollingBack {
+        @Bean
+        PlatformTransactionManager transactionManager(DataSource source) {
+            return new JdbcTransactionManager(source);
+        }
+    }
+
     static class Bank {
         static Runnable jobWork;
 
-        @Transactional
+        @Transactional(rollbackFor = Exception.class)
         @Idempotent(value = "'checked'", db = true)
         public String checked(Callable<String> work) throws Exception {
             return work.call();
@@ -129,7 +148,7 @@ class AttributesTest extends WithLedger {
     }
 
     @Test
-    void aCheckedExceptionRollsBackWithoutAnyRule(CapturedOutput output) throws Exception {
+    void aCheckedExceptionThatARuleCoversRollsBack(CapturedOutput output) throws Exception {
         withBank("postgres", true, () -> {
             assertThatThrownBy(() -> bank.checked(() -> {
                 throw new IOException(insert());
@@ -138,6 +157,14 @@ class AttributesTest extends WithLedger {
             bank.covered();
         });
         assertThat(output).doesNotContain("LH0569");
+    }
+
+    @Test
+    void aCheckedExceptionThatWouldCommitStopsTheStart() throws Exception {
+        assertThatThrownBy(() -> run("postgres", application(Jdbc.class, Checked.class), () -> context.getId()))
+                .hasStackTraceContaining("LH0569").hasStackTraceContaining("add rollbackFor = Exception.class");
+        run("postgres", application(AlwaysRollingBack.class, Checked.class),
+                () -> context.getBean(Checked.class).verifyPin());
     }
 
     @ParameterizedTest

@@ -38,14 +38,15 @@ import org.springframework.transaction.support.TransactionTemplate;
 class CommitTest extends WithLedger {
     private Bank bank;
 
-    @Transactional
+    @Transactional(rollbackFor = Exception.class)
     static class Bank {
         @Idempotent(value = "'pay:' + #id", db = true)
         public String pay(int id, Callable<String> work) throws Exception {
             return work.call();
         }
 
-        @Transactional(propagation = Propagation.REQUIRES_NEW, isolation = Isolation.SERIALIZABLE)
+        @Transactional(rollbackFor = Exception.class, propagation = Propagation.REQUIRES_NEW,
+                isolation = Isolation.SERIALIZABLE)
         @Idempotent(value = "'pay:' + #id", db = true, verbatim = true)
         public String payAlone(int id, Callable<String> work) throws Exception {
             return work.call();

@@ -26,7 +26,7 @@ import org.springframework.transaction.annotation.Transactional;
 
 /** The row decides whether an {@link Idempotent} method with {@code db} is done. */
 class DatabaseRowTest extends WithLedger {
-    @Transactional
+    @Transactional(rollbackFor = Exception.class)
     static class Bank {
         @Idempotent(value = "'pay'", db = true)
         @Locked(value = "'account'", waitFor = "0s")
@@ -35,7 +35,7 @@ class DatabaseRowTest extends WithLedger {
         }
     }
 
-    @Transactional
+    @Transactional(rollbackFor = Exception.class)
     static class Archive {
         @Idempotent(value = "'pay'", db = true, remember = "${remember:}", note = "${note:a payment}")
         public String pay(Callable<String> work) throws Exception {

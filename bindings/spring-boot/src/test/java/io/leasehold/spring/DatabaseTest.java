@@ -43,14 +43,14 @@ import reactor.core.publisher.Mono;
 class DatabaseTest extends WithLedger {
     private Bank bank;
 
-    @Transactional
+    @Transactional(rollbackFor = Exception.class)
     static class Bank {
         @Idempotent(value = "'pay:' + #id", fingerprint = "#cents", db = true)
         public String pay(int id, int cents, Callable<String> work) throws Exception {
             return work.call();
         }
 
-        @Transactional(propagation = Propagation.NESTED)
+        @Transactional(rollbackFor = Exception.class, propagation = Propagation.NESTED)
         @Idempotent(value = "'nested'", db = true)
         public String nested(Callable<String> work) throws Exception {
             return work.call();
@@ -80,7 +80,7 @@ class DatabaseTest extends WithLedger {
 
         @Scheduled(cron = "* * * * * *")
         @LockedJob(value = "nightly", period = "365d", retries = "1", retryDelay = "100ms", db = true)
-        @Transactional
+        @Transactional(rollbackFor = Exception.class)
         public void run() throws Exception {
             work.call();
         }

@@ -36,13 +36,13 @@ class NestedWorkTest extends WithLedger {
     private Leasehold own;
 
     static class Bank {
-        @Transactional
+        @Transactional(rollbackFor = Exception.class)
         @Idempotent(value = "'pay:' + #id", db = true)
         public String pay(int id, Callable<String> work) throws Exception {
             return work.call();
         }
 
-        @Transactional(propagation = Propagation.REQUIRES_NEW)
+        @Transactional(rollbackFor = Exception.class, propagation = Propagation.REQUIRES_NEW)
         @Idempotent(value = "'pay:' + #id", db = true, verbatim = true)
         public String payAlone(int id, Callable<String> work) throws Exception {
             return work.call();
@@ -58,13 +58,13 @@ class NestedWorkTest extends WithLedger {
             return work.call();
         }
 
-        @Transactional
+        @Transactional(rollbackFor = Exception.class)
         @Locked(value = "'a'", db = true)
         public String fenced(Callable<String> work) throws Exception {
             return work.call();
         }
 
-        @Transactional(propagation = Propagation.REQUIRES_NEW)
+        @Transactional(rollbackFor = Exception.class, propagation = Propagation.REQUIRES_NEW)
         @Locked(value = "'a'", db = true)
         public String fencedAlone(Callable<String> work) throws Exception {
             return work.call();

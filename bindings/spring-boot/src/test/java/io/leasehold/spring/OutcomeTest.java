@@ -55,7 +55,7 @@ class OutcomeTest extends WithLedger {
         }
     }
 
-    @Transactional
+    @Transactional(rollbackFor = Exception.class)
     static class Shop {
         @Locked("'stock'")
         public void take(Callable<?> work) throws Exception {

@@ -64,7 +64,7 @@ class TemplateTest extends WithLedger {
         private EntityManager entities;
 
         @Locked(value = "'account'", db = true, waitFor = "0s")
-        @Transactional
+        @Transactional(rollbackFor = Exception.class)
         public long add(Callable<Long> number) throws Exception {
             Invoice invoice = new Invoice();
             invoice.id = number.call();

@@ -19,7 +19,7 @@ public class Ledger {
     }
 
     @Idempotent(value = "'payment:' + #payment", ttl = "${TTL}", db = true)
-    @Transactional
+    @Transactional(rollbackFor = Exception.class)
     public String book(String payment, String pause) throws IOException, InterruptedException {
         return insert(payment, pause);
     }
