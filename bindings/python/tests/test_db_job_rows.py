@@ -78,7 +78,7 @@ async def test_tenants_with_their_own_tables_each_run_the_job_once(way, url):
 
 
 @pytest.mark.parametrize("has_read", [False, True])
-@on("django-postgres", "session-postgres", "async_session-postgres", "django-mysql", "django-sqlite")
+@on("django-postgres", "session-postgres", "async_session-postgres", "django-mysql", "session-mysql", "session-sqlite")
 async def test_a_job_runs_after_that_of_another_tenant_which_has_its_lock(way, url, neighbour, has_read):
     if has_read:
         await way.execute("SELECT 1")
@@ -90,6 +90,14 @@ async def test_a_job_runs_after_that_of_another_tenant_which_has_its_lock(way, u
 
 @on(*ASYNC_DRIVERS, *each("driver", "django", "session"), "core-postgres", "async_session-mysql")
 async def test_a_job_that_is_running_in_the_same_database_is_skipped(way, url):
+    with billing_in(way.server, url):
+        assert (await bill(way, url)).reason == "held"
+    assert ((await bill(way, url)).reason, await Shop(way).pay(), way.server.effects) == ("done", 1, 2)
+
+
+@on("session-mysql", "async_session-mariadb", "session-sqlite", "async_session-sqlite")
+async def test_a_session_that_has_only_read_can_tell_that_too(way, url):
+    await way.execute("SELECT count(*) FROM effects")
     with billing_in(way.server, url):
         assert (await bill(way, url)).reason == "held"
     assert ((await bill(way, url)).reason, await Shop(way).pay(), way.server.effects) == ("done", 1, 2)

@@ -142,6 +142,9 @@ class Orm(Alchemy):
         """Afterwards, a session that had only read must still count as one."""
         if self.is_automatic:
             self._refuse_writes()
+            if self.dialect == "mysql" and not self.is_joined and self._may_begin_anew("fences"):
+                # MySQL cannot see another run's claim from inside a transaction, and the job would begin anew too.
+                self._connection.exec_driver_sql("ROLLBACK")
         yield
         if self.is_automatic:
             writes.note_undone(self._connection)

@@ -154,7 +154,8 @@ def check_usable(link: Link) -> None:
 def begin_job(job: _native.Job, link: Link) -> _native.Call[_native.JobRun | Skipped | _native.JobLookup]:
     """Starts to begin a job with `db`. A wrong connection raises here, so that it does not count as a failed run."""
     check_usable(link)
-    return job.begin_in(link.is_joined or link.is_automatic)
+    # Only on PostgreSQL does the job continue the transaction of a session that has read.
+    return job.begin_in(link.is_joined or (link.is_automatic and link.dialect == "postgres"))
 
 
 async def look_for_job(link: Link, lookup: _native.JobLookup) -> None:
