@@ -203,7 +203,8 @@ catalogue! {
          its key or its writes go to another tenant; [{advice}|choose the tenant before the call]";
     /// Only an inherited context says that work belongs to a transaction.
     InferredJoin = 571, "inferred-join", Refusal,
-        "{name} would join a transaction that only its context points to, which may be that of another request; \
+        "the lock {name} is taken inside work with db, but was not given that work's transaction, which may belong \
+         to another request; \
          [{advice}|give it the work's transaction as db]";
     /// A rollback has undone work that joined by its context, and that has returned.
     UndoneJoin = 572, "undone-join", TooLate,
