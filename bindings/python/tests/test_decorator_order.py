@@ -114,6 +114,30 @@ def test_a_decorator_above_a_receiver_of_django_is_refused(python):
     assert output(python(script)) == ["LH0581"]
 
 
+def test_only_a_lock_may_be_above_a_view_decorator_of_django(python):
+    script = """
+        import django.conf
+        django.conf.settings.configure()
+        from django.contrib.auth.decorators import login_required, permission_required
+        from django.views.decorators.csrf import csrf_protect
+        from django.views.decorators.debug import sensitive_variables
+        from django.views.decorators.http import require_POST
+        client, aio = leasehold.connect(URL), leasehold.aio.Client(URL)
+        def view(request): ...
+        async def async_view(request): ...
+        for decorator in [login_required, permission_required("pay"), require_POST, csrf_protect]:
+            client.lock("x")(decorator(view))
+            decorator(client.idempotent("x")(sensitive_variables()(view)))
+            for each, function in [(client, view), (aio, async_view)]:
+                for marking in [each.idempotent("y"), each.job("y", period="daily")]:
+                    try:
+                        marking(decorator(function))
+                    except leasehold.ConfigError as error:
+                        print(error.code)
+    """
+    assert output(python(script)) == ["LH0581"] * 16
+
+
 @pytest.mark.full
 @pytest.mark.parametrize(
     ("package", "registry", "decorator"),

@@ -356,7 +356,7 @@ def test_a_waiting_fence_names_the_session_that_blocks_it(sim, engine, django_co
 
 
 @pytest.mark.parametrize("kind", ["statement", "connection", "autocommit", "committed"])
-def test_a_key_that_is_done_before_sqlalchemy_commits_warns(client, bank, caplog, kind):
+def test_a_key_is_done_only_if_sqlalchemy_commits(client, bank, caplog, kind):
     engine = bank.execution_options(isolation_level="AUTOCOMMIT") if kind == "autocommit" else bank
 
     def pay():
@@ -366,21 +366,20 @@ def test_a_key_that_is_done_before_sqlalchemy_commits_warns(client, bank, caplog
 
     with orm.Session(engine) if kind == "statement" else engine.connect() as db:
         client.idempotent("k").run(pay)
-    warns = "LH0542" in caplog.text
-    assert warns == (kind in ("statement", "connection"))
+    assert (client.idempotent("k").forget(), caplog.text) == (kind in ("autocommit", "committed"), "")
 
 
-def test_a_key_in_a_transaction_warns_if_sqlalchemy_was_imported_after_the_client(python):
+def test_a_key_waits_for_its_transaction_if_sqlalchemy_was_imported_after_the_client(python):
     script = """
-        import logging
         client = leasehold.connect(URL)
-        logging.basicConfig(stream=sys.stdout, format="%(message)s")
         import sqlalchemy.orm
         with sqlalchemy.orm.Session(sqlalchemy.create_engine("sqlite://")) as session, session.begin():
             session.execute(sqlalchemy.text("CREATE TABLE paid (id int)"))
             client.idempotent("k").run(lambda: session.execute(sqlalchemy.text("INSERT INTO paid VALUES (1)")).rowcount)
+            print(len(client.inspect("k").holders))
+        print(client.idempotent("k").forget())
     """
-    assert "has not committed what it wrote" in python(script).communicate(timeout=TIMEOUT)[0]
+    assert python(script).communicate(timeout=TIMEOUT)[0].split() == ["1", "True"]
 
 
 RETRY = {"stop": tenacity.stop_after_attempt(5), "retry": tenacity.retry_always}

@@ -121,6 +121,8 @@ class Codec:
             _signals.pass_on(error)
             cause = f"it is not JSON ({type(error).__name__})"
             advice = "return plain data, or give its type as a return annotation or as `codec=`"
+            if self.has_declared_type:
+                advice = "return plain data, a dataclass or a Pydantic model, or pass `codec=(encode, decode)`"
         details = {"name": label(self._work), "type": type(value).__name__, "cause": cause, "advice": advice}
         report("unencodable-result", moment, None, is_strict=False, **details)
         return value, None

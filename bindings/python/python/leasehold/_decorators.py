@@ -11,10 +11,13 @@ from typing import TypeVar
 from leasehold import _registries
 from leasehold._mistakes import Moment, report
 from leasehold._retries import check_before_each_try
+from leasehold.errors import ConfigError
 
 _T = TypeVar("_T")
 
 _GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
+
+_WRONG_ORDER = "LH0581"
 
 _TASK_QUEUES = frozenset(["celery", "dramatiq", "huey", "taskiq", "procrastinate"])
 """The packages whose task objects stand for a function that a worker finds by name."""
@@ -62,6 +65,17 @@ def check_decorated(function: Callable[..., object], *, is_async: bool) -> None:
     check_function(function, is_async=is_async)
     if is_async and not inspect.iscoroutinefunction(function):
         raise TypeError("a client from `leasehold.aio` decorates only an `async def`")
+
+
+def check_marked(function: Callable[..., object], *, is_async: bool) -> None:
+    """Like `check_decorated`, for a call or job, which must also be below Django's view decorators."""
+    if _registries.has_view_decorator(function):
+        raise ConfigError(
+            f"{function.__name__} would count as done when Django answers in its place, as with a redirect to the "
+            f"login page; put Leasehold's decorator below the view decorator ({_WRONG_ORDER})",
+            code=_WRONG_ORDER,
+        )
+    check_decorated(function, is_async=is_async)
 
 
 def _report_order(function: object, decorator: str, cause: str) -> None:

@@ -21,6 +21,7 @@ from leasehold import (
     _transactions,
 )
 from leasehold._base import Duration, HeldOne
+from leasehold._db.deferred import EndRun
 from leasehold._db.link import refusal
 from leasehold._db.option import Database, for_calls_of
 from leasehold._keys import KeyUses
@@ -100,6 +101,11 @@ class Result:
         except BaseException:
             self.encode("after")
             raise
+
+    def ending(self, run: _native.IdempotentRun) -> EndRun:
+        """Returns what ends the run of work without `db` later. It keeps only the JSON, and none of a session."""
+        json = self.json
+        return lambda is_committed: run.finish(json) if is_committed else run.fail()
 
     def after_commit(self) -> Any:
         """Returns what the first caller of work with `db` gets. Pydantic would show an expired object as empty."""

@@ -12,6 +12,7 @@ from typing import Any, Literal, TypedDict
 
 from leasehold import _grants, _keys, _milliseconds, _native, _options, _origins, _signals
 from leasehold._base import Duration, report_end
+from leasehold._db.deferred import EndRun
 from leasehold._db.option import Database
 from leasehold._event_loops import check_abandoned_thread
 from leasehold._mistakes import report
@@ -165,6 +166,16 @@ def ending(
         if failure is None and not is_exit_of_child:
             raise
         report_end(problem, error)
+
+
+def deferred_ending(run: _native.JobRun) -> EndRun:
+    """Returns what ends a run without `db` after the transaction that has its writes."""
+
+    def end(is_committed: bool) -> _native.Call[None]:
+        with _grants.ending(run):
+            return run.end(None if is_committed else "its transaction was rolled back", False)
+
+    return end
 
 
 def next_attempt(

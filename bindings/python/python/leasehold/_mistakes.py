@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import sys
 import traceback
 import weakref
@@ -15,6 +16,9 @@ from leasehold._process import logger
 
 Moment: TypeAlias = Literal["before", "during", "after"]
 """When a mistake is noticed. `strict` raises before the work, and during work that `db` can roll back."""
+
+_SERVERS = ("fastapi", "starlette", "anyio")
+"""The packages that call an endpoint. FastAPI runs a plain `def` on a thread of anyio."""
 
 
 class RunningWork:
@@ -74,10 +78,25 @@ def report_at_caller(
 
 def caller_place(libraries: tuple[str, ...] = ()) -> str | None:
     """Returns the file and line at which the program has called Leasehold, outside any of the `libraries`."""
+    wrapper = None
     for frame, line in _frames():
-        if str(frame.f_globals.get("__name__")).partition(".")[0] not in ("leasehold", "contextlib", *libraries):
+        package = str(frame.f_globals.get("__name__")).partition(".")[0]
+        if package in _SERVERS:
+            return _place_of_decorated(wrapper)
+        if package not in ("leasehold", "contextlib", *libraries):
             return f"{frame.f_code.co_filename}:{line}"
+        if package == "leasehold":
+            wrapper = frame
     return None
+
+
+def _place_of_decorated(wrapper: FrameType | None) -> str:
+    """A server calls an endpoint's wrapper directly, so the program has no frame. The wrapper has its function."""
+    variables = {} if wrapper is None else wrapper.f_locals
+    for name in ("work", "job", "function"):
+        if name in variables and (code := getattr(inspect.unwrap(variables[name]), "__code__", None)) is not None:
+            return f"{code.co_filename}:{code.co_firstlineno}"
+    return "an endpoint"
 
 
 def _frames() -> Iterator[tuple[FrameType, int]]:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import dis
 import functools
 import inspect
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from inspect import Parameter
+from types import CodeType
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, TypeAlias, TypeVar, cast
 
 from leasehold import _annotations
@@ -45,6 +47,7 @@ _OfCall: TypeAlias = Callable[[Sequence[Any], Mapping[str, Any]], _T]
 """A function of a call's positional and keyword arguments."""
 
 _PLACEHOLDER = re.compile(r"(?:\{|%\()(\w+)")
+_FIELD = re.compile(r"\{(\w+)[^{}]*\}")
 _ADDRESS = re.compile(r"<[^<>]* at 0x[0-9a-f]+>")
 
 
@@ -102,9 +105,9 @@ class Named(Generic[_T]):
 
     def for_calls_of(self, function: Callable[..., object]) -> _OfCall[Named[_T]]:
         """Returns what gives the lock or job for a call. Raises `TypeError` if the names do not fit `function`."""
-        for name in self._names:
-            if isinstance(name, str) and not self._is_verbatim:
-                _check_placeholders(name, function)
+        if not self._is_verbatim:
+            for name in self._names:
+                _check_template(name, function)
         if not self.is_computed:
             return lambda args, kwargs: self
         parts = [name if isinstance(name, str) else adapt(name, function) for name in self._names]
@@ -169,9 +172,9 @@ def computed_outside_decorator() -> TypeError:
 
 def name_for(name: Name, function: Callable[..., object], *, is_verbatim: bool) -> _OfCall[str]:
     """Returns what gives a single name for a call. Raises `TypeError` if the name does not fit `function`."""
+    if not is_verbatim:
+        _check_template(name, function)
     if isinstance(name, str):
-        if not is_verbatim:
-            _check_placeholders(name, function)
         return lambda args, kwargs: name
     compute = adapt(name, function)
     return lambda args, kwargs: _check_computed(compute(args, kwargs))
@@ -182,6 +185,28 @@ def label(function: Callable[..., object]) -> str:
     if isinstance(function, functools.partial):
         return label(function.func)
     return str(getattr(function, "__qualname__", type(function).__name__))
+
+
+def _check_template(name: Names, function: Callable[..., object]) -> None:
+    """Refuses a name that is meant to differ between the calls of `function`, but does not."""
+    if isinstance(name, str):
+        _check_placeholders(name, function)
+        return
+    if not inspect.isfunction(name) or (text := _template_returned_by(name.__code__)) is None:
+        return
+    if any(field in parameters_of(name).signature.parameters for field in _FIELD.findall(text)):
+        advice = f"add the missing `f`, as in `f{text!r}`, which gives other names"
+        report("constant-name", "before", None, name=repr(text), function=label(function), advice=advice)
+
+
+def _template_returned_by(code: CodeType) -> str | None:
+    """Returns a text with braces, if the code does nothing but return that."""
+    if not any(isinstance(each, str) and "{" in each for each in code.co_consts):
+        return None
+    steps = [each for each in dis.get_instructions(code) if each.opname not in ("RESUME", "NOP", "RETURN_VALUE")]
+    if len(steps) == 1 and steps[0].opname in ("LOAD_CONST", "RETURN_CONST") and isinstance(steps[0].argval, str):
+        return steps[0].argval
+    return None
 
 
 def _check_placeholders(name: str, function: Callable[..., object]) -> None:

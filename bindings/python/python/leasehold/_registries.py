@@ -60,6 +60,8 @@ _REGISTRIES = [
     _Registry("apscheduler.schedulers.base", "BaseScheduler", "scheduler", _of_apscheduler),
 ]
 
+_VIEW_DECORATORS = ("django.contrib.auth.decorators", "django.views.decorators.")
+
 
 def decorator_below(function: Callable[..., object]) -> str | None:
     """Returns the kind of decorator that has registered a function which is being defined, if there is one."""
@@ -82,6 +84,18 @@ def decorator_below(function: Callable[..., object]) -> str | None:
             if not identities.isdisjoint(map(id, registry.functions_of(value))):
                 return registry.decorator
     return None
+
+
+def has_view_decorator(function: Callable[..., object]) -> bool:
+    """Returns whether one of Django's view decorators wraps a function. Those of `debug` suit any function."""
+    for layer in _layers_of(function):
+        module = str(layer.__globals__.get("__name__"))
+        if module.startswith(_VIEW_DECORATORS) and module != "django.views.decorators.debug":
+            return True
+        # Such a wrapper runs a middleware, as `csrf_protect` does.
+        if module == "django.utils.decorators" and "view" in layer.__code__.co_name:
+            return True
+    return False
 
 
 def _layers_of(function: object) -> list[types.FunctionType]:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import sys
 from typing import Any
 
+from leasehold import _grants, _native
 from leasehold._db import application, around, sections
+from leasehold._db.deferred import DeferredEnd, EndRun
 from leasehold._mistakes import RunningWork
 from leasehold._names import Named
 
@@ -28,10 +30,29 @@ class WorkWithoutDb(RunningWork):
         if "sqlalchemy" in sys.modules and not named.is_unrelated:
             self._section = sections.of_work.enter(name)
 
-    def __exit__(self, kind: object = None, *_: object) -> None:
+    def __exit__(self, *_: object) -> None:
         self.has_ended = True
-        if (section := self._section) is not None:
-            section.has_ended = True
-            # The work has left its own writes uncommitted. An error would make its caller repeat it.
-            if kind is None and around.find().own.applications:
-                application.report_marker(section.name, "after")
+        if self._section is not None:
+            self._section.has_ended = True
+
+    def defer(self, end_run: EndRun | None, lease: _native.Lease | None = None) -> bool:
+        """Leaves the end of finished work to the transactions that have its writes. Returns whether there are any.
+
+        An error would make the caller repeat the work, so any other open transaction only gets a warning. So do all of
+        them without `end_run`. If `lease` is lost by then, a commit fails.
+        """
+        if self._section is None or not (transactions := around.find().own.applications):
+            return False
+        writers = [transaction for transaction in transactions if transaction.has_writes]
+        if end_run is None or not writers:
+            application.report_marker(self._section.name, "after")
+            return False
+        if lease is not None and not _grants.register(lease).is_valid:
+            # The end of the run tells its caller.
+            return False
+        end = DeferredEnd(end_run, len(writers))
+        for transaction in writers:
+            transaction.defer(end)
+            if lease is not None:
+                transaction.keep(lease)
+        return True

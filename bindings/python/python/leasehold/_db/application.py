@@ -11,8 +11,9 @@ from typing import Any, NamedTuple
 
 from leasehold import _grants, _native
 from leasehold._db.blocking import run_blocking, wait_in_thread
+from leasehold._db.deferred import DeferredEnd
 from leasehold._db.kept import KeptLocks, new_transaction_id, release
-from leasehold._db.link import run_end_steps
+from leasehold._db.link import EndStep, run_end_steps
 from leasehold._mistakes import Moment, report_at_caller
 from leasehold.errors import LeaseLost
 
@@ -28,6 +29,7 @@ class AppTransaction(ABC):
         self.locks: KeptLocks | None = None
         self.has_ended = False
         self._leases: dict[_native.Lease, None] = {}
+        self._deferred: list[DeferredEnd] = []
 
     @property
     @abstractmethod
@@ -40,9 +42,19 @@ class AppTransaction(ABC):
         return True
 
     @property
+    def has_writes(self) -> bool:
+        """Whether it is known to have writes or pending changes."""
+        return False
+
+    @property
     def has_leases(self) -> bool:
-        """Whether it keeps a lock whose block has ended."""
+        """Whether it keeps a lease whose block or job has ended."""
         return bool(self._leases)
+
+    @property
+    def has_runs(self) -> bool:
+        """Whether a call or job ends with it."""
+        return bool(self._deferred)
 
     @abstractmethod
     def is_on(self, connection_id: int) -> bool:
@@ -74,6 +86,12 @@ class AppTransaction(ABC):
         """Makes the commit fail if the lease is lost by then."""
         self._leases[lease] = None
 
+    def defer(self, end: DeferredEnd) -> None:
+        """Takes over the end of a run whose writes it has."""
+        if not self._deferred:
+            weakref.finalize(self, _drop_runs, self._deferred).atexit = False
+        self._deferred.append(end)
+
     def confirm(self) -> None:
         """Asks the store about the kept leases, and raises `LeaseLost` if the transaction must not commit."""
         for lease in list(self._leases):
@@ -84,12 +102,21 @@ class AppTransaction(ABC):
                     raise
 
     def end(self, *, is_committed: bool) -> None:
-        """Releases the kept leases. A second call does nothing."""
+        """Ends the deferred runs, and releases the kept leases. A second call does nothing."""
         self.has_ended = True
         self._leases.clear()
+        steps: list[EndStep] = []
         if self.locks is not None and self.id in self.locks.transactions:
-            steps = [partial(release, self.wait, lease) for lease in self.locks.end(self.id)]
+            steps += [partial(release, self.wait, lease) for lease in self.locks.end(self.id)]
+        while self._deferred:
+            steps.append(partial(self._deferred.pop().end_transaction, self.wait))
+        if steps:
             run_blocking(run_end_steps(steps, is_committed))
+
+
+def _drop_runs(deferred: list[DeferredEnd]) -> None:
+    for end in deferred:
+        end.drop_transaction()
 
 
 def _give_up(locks: KeptLocks, transaction: int) -> None:
@@ -142,7 +169,7 @@ def report_marker(name: str, moment: Moment) -> None:
         "session as `db`"
     )
     if moment == "after":
-        advice = f"its work has not committed what it wrote: {advice}"
+        advice = f"its work has used a transaction that is still open: {advice}"
     report_at_caller("done-before-commit", moment, LIBRARIES, name=name, advice=advice)
 
 

@@ -13,6 +13,7 @@ from typing import Any
 from leasehold import _loaded, _native, _origins
 from leasehold._db import application, owners, sections, writes
 from leasehold._db.application import AppTransaction
+from leasehold._db.deferred import DeferredEnd
 from leasehold._db.kept import KeptLocks
 
 _MYSQL = ("mysql", "mariadb")
@@ -55,6 +56,10 @@ class _Transaction(AppTransaction):
     @abstractmethod
     def is_in_block(self) -> bool:
         """Whether a `with` statement ends it, so that the code inside cannot commit it."""
+
+    @property
+    def has_writes(self) -> bool:
+        return any(map(writes.has_written, self.connections))
 
     async def wait(self, call: _native.Call[Any]) -> Any:
         if not self.is_async:
@@ -107,7 +112,12 @@ class _OfSession(_Transaction):
             is_explicit = getattr(getattr(root, "origin", None), "name", "AUTOBEGIN") != "AUTOBEGIN"
             if is_explicit or any(map(writes.has_written, self.connections)):
                 return True
-        return bool(session.new or session.deleted or session.identity_map.check_modified())
+        return _has_pending_changes(session)
+
+    @property
+    def has_writes(self) -> bool:
+        root = self._root()
+        return super().has_writes or (root is not None and _has_pending_changes(root.session))
 
     def is_on(self, connection_id: int) -> bool:
         root = self._root()
@@ -147,11 +157,18 @@ class _OfConnection(_Transaction):
         return connection_id == id(self._connection())
 
     def use_locks(self, locks: KeptLocks) -> KeptLocks:
+        self._watch_end()
+        return super().use_locks(locks)
+
+    def defer(self, end: DeferredEnd) -> None:
+        self._watch_end()
+        super().defer(end)
+
+    def _watch_end(self) -> None:
         """A connection has events before its commit and rollback, but none after them."""
         for connection in self.connections:
             for method in _ENDINGS.keys() - vars(connection).keys():
                 setattr(connection, method, _ending(connection, method))
-        return super().use_locks(locks)
 
 
 def _ending(connection: Any, method: str) -> Callable[..., None]:
@@ -169,6 +186,10 @@ def _ending(connection: Any, method: str) -> Callable[..., None]:
                 transaction.end(is_committed=is_committed)
 
     return end
+
+
+def _has_pending_changes(session: Any) -> bool:
+    return bool(session.new or session.deleted or session.identity_map.check_modified())
 
 
 def _is_in_block(transaction: Any) -> bool:
@@ -246,7 +267,7 @@ def _on_connect(session: Any, root: Any, connection: Any) -> None:
     transaction.is_async = connection.dialect.is_async
     if isinstance(around := vars(connection).get(_TRANSACTION), _OfConnection):
         is_of_test = not around.is_in_block or getattr(session, "join_transaction_mode", "") == "create_savepoint"
-        if around.has_leases or not is_of_test:
+        if around.has_leases or around.has_runs or not is_of_test:
             return
         around.end(is_committed=False)
     vars(connection)[_TRANSACTION] = transaction

@@ -10,7 +10,7 @@ from leasehold._db.blocking import run_blocking
 from leasehold._db.option import Database
 from leasehold._db.uses import forget_call, open_call
 from leasehold._db.work import Work
-from leasehold._decorators import check_decorated, check_function, check_result
+from leasehold._decorators import check_function, check_marked, check_result
 from leasehold._event_loops import check_blocking
 from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, Result
 from leasehold._sync.job import complete
@@ -61,7 +61,7 @@ class Idempotent(BaseIdempotent):
 
     def __call__(self, work: Callable[_P, _R]) -> Callable[_P, _R]:
         """Decorates a function, so that each call goes through `run`."""
-        check_decorated(work, is_async=False)
+        check_marked(work, is_async=False)
         request_for = self._declare(work)
 
         @self._named.wraps(work)
@@ -105,7 +105,7 @@ def _call(request: Request, work: Callable[[IdempotentLease], _R]) -> _R:
     if isinstance(run, str):
         return cast(_R, request.replay(run))
     try:
-        with WorkWithoutDb(request.source._named, request.name):
+        with (working := WorkWithoutDb(request.source._named, request.name)):
             result = _perform(request, run, work)
     except BaseException:
         wait(run.fail())
@@ -113,5 +113,6 @@ def _call(request: Request, work: Callable[[IdempotentLease], _R]) -> _R:
     try:
         result.prepare_marker()
     finally:
-        wait(run.finish(result.json))
+        if not working.defer(result.ending(run)):
+            wait(run.finish(result.json))
     return cast(_R, result.value)

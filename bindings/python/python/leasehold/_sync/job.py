@@ -15,7 +15,7 @@ from leasehold._db.blocking import run_blocking
 from leasehold._db.option import Database, for_calls_of
 from leasehold._db.uses import begin_job, check_not_joined, check_usable, look_for_job, open_job
 from leasehold._db.work import Work
-from leasehold._decorators import check_decorated, check_function, check_result
+from leasehold._decorators import check_function, check_marked, check_result
 from leasehold._event_loops import check_blocking
 from leasehold._names import Named
 from leasehold._sync.lock import LostEvent
@@ -175,7 +175,7 @@ class Job:
             try:
                 if db is not None:
                     return _perform_in(db, begun, job)
-                return self._perform(begun, job)
+                return self._perform(begun, job, may_defer=True)
             except Exception as error:
                 if (standby := _jobs.next_attempt(native, begun, error)) is None or (
                     after := _settle(db, standby)
@@ -185,12 +185,15 @@ class Job:
                 _django.close_dead()
         return begun
 
-    def _perform(self, run: _native.JobRun, job: Callable[[JobRun], _R]) -> Ran[_R]:
+    def _perform(self, run: _native.JobRun, job: Callable[[JobRun], _R], *, may_defer: bool = False) -> Ran[_R]:
         lease = JobRun(run)
         try:
-            with WorkWithoutDb(self._named, run.name):
+            with (working := WorkWithoutDb(self._named, run.name)):
                 value = check_result(job(lease))
                 complete(value)
+            # Nobody would commit what a scheduled run has left, and the schedule would wait for that.
+            if working.defer(_jobs.deferred_ending(run) if may_defer else None, lease._native):
+                return Ran(value)
         except BaseException as error:
             with _jobs.ending(run, error) as end:
                 wait(end)
@@ -208,7 +211,7 @@ class Job:
 
     def __call__(self, job: Callable[_P, _R]) -> Callable[_P, Ran[_R] | Skipped]:
         """Decorates a function, so that each call goes through `run`."""
-        check_decorated(job, is_async=False)
+        check_marked(job, is_async=False)
         job_for = self._named.for_calls_of(job)
         db_for = for_calls_of(self._db, job)
 

@@ -10,7 +10,7 @@ from leasehold import _native
 from leasehold._db.option import Database
 from leasehold._db.uses import forget_call, open_call
 from leasehold._db.work import Work
-from leasehold._decorators import check_decorated, check_function, check_result
+from leasehold._decorators import check_function, check_marked, check_result
 from leasehold._event_loops import check_abandoned_thread
 from leasehold._idempotent import BaseIdempotent, IdempotentLease, Request, Result
 from leasehold._transactions import WorkWithoutDb
@@ -54,7 +54,7 @@ class Idempotent(BaseIdempotent):
 
     def __call__(self, work: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, _R]]:
         """Decorates an `async def`, so that each call goes through `run`."""
-        check_decorated(work, is_async=True)
+        check_marked(work, is_async=True)
         request_for = self._declare(work)
 
         @self._named.wraps(work)
@@ -121,7 +121,7 @@ async def _call_once(request: Request, work: Callable[[IdempotentLease], Awaitab
     if isinstance(run, str):
         return cast(_R, request.replay(run))
     try:
-        with WorkWithoutDb(request.source._named, request.name):
+        with (working := WorkWithoutDb(request.source._named, request.name)):
             result = await _perform(request, run, work)
     except GeneratorExit:
         # A coroutine that is being closed cannot wait. The engine releases a dropped lease in the background.
@@ -134,5 +134,6 @@ async def _call_once(request: Request, work: Callable[[IdempotentLease], Awaitab
     try:
         result.prepare_marker()
     finally:
-        await wait(run.finish(result.json))
+        if not working.defer(result.ending(run)):
+            await wait(run.finish(result.json))
     return cast(_R, result.value)

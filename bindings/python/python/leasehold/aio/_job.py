@@ -14,7 +14,7 @@ from leasehold._base import Duration
 from leasehold._db.option import Database, for_calls_of
 from leasehold._db.uses import begin_job, check_not_joined, check_usable, look_for_job, open_job
 from leasehold._db.work import Work
-from leasehold._decorators import check_decorated, check_function, check_result
+from leasehold._decorators import check_function, check_marked, check_result
 from leasehold._names import Named
 from leasehold._transactions import WorkWithoutDb, check_outside
 from leasehold.aio._db_lock import clean_up
@@ -165,7 +165,7 @@ class Job:
             try:
                 if db is not None:
                     return await _perform_in(db, begun, attempt)
-                return await self._perform(begun, attempt)
+                return await self._perform(begun, attempt, may_defer=True)
             except Exception as error:
                 standby = _jobs.next_attempt(native, begun, error)
                 if standby is None or (after := await _settle(db, standby)) is None:
@@ -174,19 +174,24 @@ class Job:
                 attempt = _django.reconnecting(job)
         return begun
 
-    async def _perform(self, run: _native.JobRun, job: Callable[[JobRun], Awaitable[_R]]) -> Ran[_R]:
+    async def _perform(
+        self, run: _native.JobRun, job: Callable[[JobRun], Awaitable[_R]], *, may_defer: bool = False
+    ) -> Ran[_R]:
         lease = JobRun(run)
         earlier_cancellations = _cancellations()
         watcher = None
         try:
             watcher = LossWatcher(lease, "cancel")
-            with WorkWithoutDb(self._named, run.name):
+            with (working := WorkWithoutDb(self._named, run.name)):
                 result = job(lease)
                 # A plain function has done its work by now, so it must be marked as done too.
                 value = check_result(await result if inspect.isawaitable(result) else result)
                 await complete(value)
             # A watcher that a signal has left running would keep the run alive, so this is inside the `try`.
             watcher.stop(None)
+            # Nobody would commit what a scheduled run has left, and the schedule would wait for that.
+            if working.defer(_jobs.deferred_ending(run) if may_defer else None, lease._native):
+                return Ran(value)
         except GeneratorExit:
             # A coroutine that is being closed cannot wait. The engine ends a dropped run in the background.
             run.end("GeneratorExit", True).cancel()
@@ -211,7 +216,7 @@ class Job:
 
     def __call__(self, job: Callable[_P, Awaitable[_R]]) -> Callable[_P, Coroutine[Any, Any, Ran[_R] | Skipped]]:
         """Decorates a function, so that each call goes through `run`."""
-        check_decorated(job, is_async=True)
+        check_marked(job, is_async=True)
         job_for = self._named.for_calls_of(job)
         db_for = for_calls_of(self._db, job)
 
