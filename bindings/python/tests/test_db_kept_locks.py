@@ -60,7 +60,7 @@ async def test_exclusive_locks_are_kept_and_the_others_are_not(way, fails, caplo
         await way.result((await way.result(client.lock("z").acquire())).release())
         async with way.enter(client.lock("released")) as released:
             await way.result(released.release())
-        assert holders(shop) == [*"abcdefg", "pay"]
+        assert holders(shop) == [*"abcdefg", "pay", "released", "z"]
         await (shop.fail() if fails else shop.book())
 
     with pytest.raises(Failed) if fails else contextlib.nullcontext():
@@ -161,8 +161,9 @@ async def test_a_transaction_takes_its_kept_locks_again_in_any_form(way):
             assert fenced.token == alone.token
         async with way.enter(client.lock("a")):
             pass
-        with refused("`with` statement"):
-            await way.result(client.lock("a").acquire())
+        acquired = await way.result(client.lock("a").acquire())
+        assert acquired.token == alone.token
+        await way.result(acquired.release())
         assert holders(shop) == ["a", "b", "c", "pay"]
 
     await shop.pay(work)

@@ -19,7 +19,7 @@ from leasehold._event_loops import check_abandoned_thread, current_task
 from leasehold._keys import KeyUses
 from leasehold._missing_url import MissingUrl, marks_missing_url
 from leasehold._mistakes import report
-from leasehold._names import OfParameters, check_name
+from leasehold._names import Named, OfParameters, check_name
 from leasehold._process import logger, start_logging
 from leasehold.errors import LeaseholdError, LeaseLost
 
@@ -131,7 +131,7 @@ def give_up(lease: Held | None) -> None:
     """Ends a block whose entry or exit has raised, without waiting. A cancelled release continues in the background."""
     if lease is not None:
         for native in _leave_block(lease):
-            native.release().cancel()
+            _grants.start_release(native).cancel()
 
 
 def check_kept(leases: list[Held], body_error: BaseException | None) -> None:
@@ -157,7 +157,10 @@ def semaphore_size(permits: int) -> int:
 class Held:
     """The state of one lease or of several."""
 
-    __slots__ = ("__weakref__", "_block", "_native")
+    __slots__ = ("__weakref__", "_block", "_named", "_native")
+
+    _named: Named[_native.Lock]
+    """Set only for the lease of a lock without `db`."""
 
     def __init__(self, native: _native.Lease) -> None:
         self._native = native

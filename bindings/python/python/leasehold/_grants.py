@@ -114,6 +114,19 @@ def check(native: _native.Lease) -> None:
         raise register(native).explain(lost) from None
 
 
+_cooldowns: weakref.WeakKeyDictionary[_native.Lease, float] = weakref.WeakKeyDictionary()
+
+
+def request_cooldown(native: _native.Lease, seconds: float) -> None:
+    """Records a cooldown for the release of a lease, which a transaction may delay. The longest one counts."""
+    _cooldowns[native] = max(seconds, _cooldowns.get(native, 0))
+
+
+def start_release(native: _native.Lease) -> _native.Call[None]:
+    """Starts the release of a lease, with the cooldown that its blocks have requested."""
+    return native.release(_cooldowns.get(native))
+
+
 @contextlib.contextmanager
 def ending(held: _native.Lease | _native.JobRun) -> Iterator[None]:
     """Surrounds the release of a lease, or the end of a run."""

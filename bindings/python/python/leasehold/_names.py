@@ -95,6 +95,12 @@ class Named(Generic[_T]):
             raise computed_outside_decorator()
         return self._fixed
 
+    def fixed_with(self, **changes: object) -> _T:
+        """Returns the lock with other options, outside a decorator."""
+        if self.is_computed:
+            raise computed_outside_decorator()
+        return self._build(*self._names, **changes)
+
     @property
     def is_computed(self) -> bool:
         """Whether a name depends on the arguments."""

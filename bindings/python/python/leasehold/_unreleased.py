@@ -31,6 +31,10 @@ class _Unreleased:
         self._referenced[weakref.ref(held, self._on_drop)] = held._native
         return held
 
+    def forget(self, held: Held) -> None:
+        """Undoes `keep` for a lease that the program has released, and that a transaction may still hold."""
+        self._referenced.pop(weakref.ref(held), None)
+
     def _on_drop(self, reference: weakref.ref[Held | BaseTerm]) -> None:
         native = self._referenced.pop(reference)
         if self._is_finalizing() or _has_ended(native):
@@ -52,4 +56,6 @@ def _has_ended(native: _Native) -> bool:
     return False
 
 
-keep = _Unreleased().keep
+_unreleased = _Unreleased()
+keep = _unreleased.keep
+forget = _unreleased.forget

@@ -123,7 +123,7 @@ def _give_up(locks: KeptLocks, transaction: int) -> None:
     if transaction in locks.transactions:
         # A cancelled release continues in the background.
         for lease in locks.end(transaction):
-            lease.release().cancel()
+            _grants.start_release(lease).cancel()
 
 
 class _Entry(NamedTuple):
@@ -171,6 +171,12 @@ def report_marker(name: str, moment: Moment) -> None:
     if moment == "after":
         advice = f"its work has used a transaction that is still open: {advice}"
     report_at_caller("done-before-commit", moment, LIBRARIES, name=name, advice=advice)
+
+
+def refuse_export(name: str) -> None:
+    """Refuses to export a lease that a transaction keeps."""
+    advice = "for a lock on something outside the database, pass `db=False`; otherwise export it after the commit"
+    report_at_caller("released-before-commit", "before", LIBRARIES, name=name, advice=advice)
 
 
 def refuse_snapshot(name: str) -> None:

@@ -68,7 +68,7 @@ async def release(wait: Wait, lease: _native.Lease, is_committed: bool) -> None:
     """Releases a lease after its transaction. A loss is of no interest after a rollback."""
     try:
         with _grants.ending(lease):
-            await wait(lease.release())
+            await wait(_grants.start_release(lease))
     except LeaseLost:
         if is_committed:
             raise

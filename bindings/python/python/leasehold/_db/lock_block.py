@@ -8,13 +8,12 @@ from collections.abc import Awaitable, Callable, Iterator
 from typing import Literal, TypeAlias
 
 from leasehold import _grants, _native
-from leasehold._db import around
+from leasehold._base import Duration
 from leasehold._db.around import Around
 from leasehold._db.kept import KeptLocks, Wait
-from leasehold._db.link import Link, refusal
+from leasehold._db.link import Link
 from leasehold._db.owners import Owner
 from leasehold._db.pause import Pause
-from leasehold._names import Named
 from leasehold.errors import Busy
 
 Manner: TypeAlias = Literal["wait", "try", "fail_open"]
@@ -23,34 +22,13 @@ Manner: TypeAlias = Literal["wait", "try", "fail_open"]
 PauseStep: TypeAlias = Callable[[Pause], Awaitable[None]]
 
 
-def start(lock: _native.Lock, manner: Manner) -> _native.Call[_native.Lease | None]:
-    """Starts to acquire a lock outside any transaction."""
+def start(lock: _native.Lock, manner: Manner, limit: Duration | None = None) -> _native.Call[_native.Lease | None]:
+    """Starts to acquire a lock outside any transaction. `limit` replaces its own `wait`."""
     if manner == "try":
         return lock.try_acquire()
     if manner == "fail_open":
         return lock.acquire_or_fail_open()
-    return lock.acquire()
-
-
-async def _connect(client: _native.Client, wait: Wait) -> None:
-    """The limit of a wait depends on the lock's TTL, which the client's configuration may set."""
-    if client.store is None:
-        await wait(client.connect())
-
-
-async def start_acquire(named: Named[_native.Lock], wait: Wait) -> _native.Call[_native.Lease]:
-    """Starts an `acquire()` that sets no limit. Inside a transaction it gets one, but has no block to borrow for."""
-    lock = named.fixed
-    if named.is_unrelated or not (found := around.find()).ids:
-        return lock.acquire()
-    locks = found.own.shared_locks()
-    if lock.wait is None and any(locks.native.is_kept(transaction, lock) for transaction in found.own.ids):
-        raise refusal(
-            f"this transaction keeps the lock {named} until it ends, so `acquire` would wait for itself",
-            "take the lock in a `with` statement",
-        )
-    await _connect(lock.client, wait)
-    return lock.acquire(locks.native.wait_limit(found.ids, lock), is_default_limit=lock.wait is None)
+    return lock.acquire(limit)
 
 
 def _transactions_of(found: Around, link: Link | None) -> list[tuple[int, bool]]:
@@ -102,7 +80,9 @@ class Block:
 
     async def acquire(self, pause: PauseStep, wait: Wait) -> _native.Lease | None:
         """Returns the block's lease, or `None` if it has none."""
-        await _connect(self._lock.client, wait)
+        # The limit of a wait depends on the lock's TTL, which the client's configuration may set.
+        if self._lock.client.store is None:
+            await wait(self._lock.client.connect())
         self._native = self._describe()
         lease = None
         try:
@@ -112,7 +92,7 @@ class Block:
             if lease is None:
                 # A cancelled release continues in the background.
                 for unused in self.leave()[0]:
-                    unused.release().cancel()
+                    _grants.start_release(unused).cancel()
         return lease
 
     def _describe(self) -> _native.Block:

@@ -1,8 +1,12 @@
-"""The `with` block of a lock without `db`, whose lease lasts until the transaction around it has ended."""
+"""The block of a lock without `db`, whose lease lasts until the transaction around it has ended.
+
+A block is a `with` statement, or the time from `acquire` to `release`.
+"""
 
 from __future__ import annotations
 
-from leasehold import _native
+from leasehold import _grants, _native
+from leasehold._base import Duration
 from leasehold._db import application, around, sections, sqlalchemy_watch
 from leasehold._db.around import Around, Keeper
 from leasehold._db.kept import Wait
@@ -21,27 +25,35 @@ class PlainBlock:
     A session may have nothing to commit until the block writes, so the end of the block looks for transactions again.
     """
 
-    def __init__(self, lease: _native.Lease | None = None) -> None:
-        """A lease that was taken over has no lock, and needs no `acquire`."""
-        self._named: Named[_native.Lock] | None = None
+    def __init__(self, lease: _native.Lease | None = None, named: Named[_native.Lock] | None = None) -> None:
+        """A block that is given its lease needs no `acquire`. A lease that was taken over has no lock."""
+        self._named = named
         self._lease = lease
         self._block: Block | None = None
         self._keepers: list[Keeper] = []
         self._section: sections.Section | None = None
+        self._cooldown = 0.0
         self.is_kept = False
         """After `leave`, whether the lease outlasts the block."""
 
     async def acquire(
-        self, named: Named[_native.Lock], manner: Manner, pause: PauseStep, wait: Wait, *, is_async: bool
+        self,
+        named: Named[_native.Lock],
+        manner: Manner,
+        limit: Duration | None,
+        pause: PauseStep,
+        wait: Wait,
+        *,
+        is_async: bool,
     ) -> _native.Lease | None:
-        """Returns the block's lease, or `None` if it has none."""
+        """Returns the block's lease, or `None` if it has none. `limit` replaces the lock's own `wait`."""
         self._named = named
         found = around.find()
         if found.ids:
-            self._block = Block(named.fixed, manner, found)
+            self._block = Block(named.fixed if limit is None else named.fixed_with(wait=limit), manner, found)
             self._lease = await self._block.acquire(pause, wait)
         else:
-            self._lease = await wait(start(named.fixed, manner))
+            self._lease = await wait(start(named.fixed, manner, limit))
         if self._lease is None or not named.is_exclusive:
             return self._lease
         try:
@@ -53,7 +65,7 @@ class PlainBlock:
         except BaseException:
             # A cancelled release continues in the background.
             for unused in self._end_block()[0]:
-                unused.release().cancel()
+                _grants.start_release(unused).cancel()
             raise
         return self._lease
 
@@ -71,17 +83,26 @@ class PlainBlock:
         if sqlalchemy_watch.is_watching:
             self._section = sections.of_locks.enter(name)
 
-    def leave(self) -> list[_native.Lease]:
-        """Ends the block, and returns the leases that its caller must release."""
+    def awaits_transaction(self) -> bool:
+        """Returns whether the lease would outlast the block if that ended here."""
+        return self.is_kept or any(keeper.id in keeper.locks.transactions for keeper in self._find_keepers())
+
+    def _find_keepers(self) -> list[Keeper]:
+        """Returns the transactions of the acquire that are still open, and those around the caller."""
+        if self._named is not None and not self._named.is_exclusive:
+            return []
+        keepers = [keeper for keeper in self._keepers if keeper.id in keeper.locks.transactions]
+        keepers += around.find().keepers()
+        return list({keeper.id: keeper for keeper in keepers if keeper.locks is keepers[0].locks}.values())
+
+    def leave(self, cooldown: float = 0) -> list[_native.Lease]:
+        """Ends the block, and returns the leases that its caller must release. The cooldown follows their release."""
+        self._cooldown = cooldown
         if self._section is not None:
             self._section.has_ended = True
-        if self.is_kept or (self._named is not None and not self._named.is_exclusive):
-            return self._end_block()[0]
-        keepers = [keeper for keeper in self._keepers if keeper.id in keeper.locks.transactions]
+        keepers = [] if self.is_kept else self._find_keepers()
         # A session that is dropped must release its locks, although the program still has this lease.
         self._keepers = []
-        keepers += around.find().keepers()
-        keepers = list({keeper.id: keeper for keeper in keepers if keeper.locks is keepers[0].locks}.values())
         if not keepers:
             return self._end_block()[0]
         with keepers[0].locks.mutex:
@@ -115,5 +136,10 @@ class PlainBlock:
     def _end_block(self) -> tuple[list[_native.Lease], list[_native.Lease]]:
         """Returns the leases to release, and those that outlast the block."""
         if self._block is not None:
-            return self._block.leave()
-        return ([] if self._lease is None else [self._lease]), []
+            due, kept = self._block.leave()
+        else:
+            due, kept = ([] if self._lease is None else [self._lease]), []
+        if self._cooldown:
+            for lease in [*due, *kept]:
+                _grants.request_cooldown(lease, self._cooldown)
+        return due, kept

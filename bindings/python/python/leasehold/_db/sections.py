@@ -14,6 +14,9 @@ from leasehold import _grants
 next_event = itertools.count(1).__next__
 """Orders the starts of sections and transactions, and the first read of each transaction."""
 
+_MAX_OUTER = 16
+"""A program may acquire thousands of leases, and each must not cost more than the last."""
+
 
 class Section:
     """The block of a lock, or the work of a call or job."""
@@ -34,7 +37,7 @@ class Sections:
     def enter(self, name: str) -> Section:
         """Begins a section, which lasts until its `has_ended` is set."""
         section = Section(name)
-        self._entered.set(tuple(map(weakref.ref, [*self._open(), section])))
+        self._entered.set(tuple(map(weakref.ref, [*self._open()[-_MAX_OUTER:], section])))
         return section
 
     def innermost(self) -> Section | None:

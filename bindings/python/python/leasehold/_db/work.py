@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, TypeAlias
 
-from leasehold import _native, _signals
+from leasehold import _grants, _native, _signals
 from leasehold._db import around, django_watch, owners, pending
 from leasehold._db.application import LIBRARIES
 from leasehold._db.failures import describe, mysql_number
@@ -277,7 +277,7 @@ class Work(owners.Owner):
         self.link.abandon()
         # A cancelled release continues in the background.
         for lease in self.locks.end(self.outer.id):
-            lease.release().cancel()
+            _grants.start_release(lease).cancel()
         owners.release(self)
 
     def note_statement(self, sql: str, *, is_own: bool) -> str | None:

@@ -76,8 +76,8 @@ class _Locks:
         if isinstance(self, Scope):
             self._limit_wait(rest)
 
-        def describe(name: str) -> _native.Lock:
-            return _options.build(partial(_native.Lock, self._client, self._scope, [name], kind), rest)
+        def describe(name: str, **changes: object) -> _native.Lock:
+            return _options.build(partial(_native.Lock, self._client, self._scope, [name], kind), rest | changes)
 
         is_exclusive = kind in ("mutex", "write")
         named = Named(
@@ -151,8 +151,12 @@ class Client(_Locks, _base.BaseClient):
         db = Database.take(rest, is_async=False, is_strict=is_strict)
         is_verbatim = _options.take_verbatim(rest)
         _milliseconds.check_options(rest, is_strict=is_strict)
+
+        def describe_all(*names: str, **changes: object) -> _native.Lock:
+            return _options.build(partial(_native.Lock, self._client, None, names, "all"), rest | changes)
+
         named = Named(
-            lambda *names: _options.build(partial(_native.Lock, self._client, None, names, "all"), rest),
+            describe_all,
             *names,
             is_strict=is_strict,
             takes_many=True,

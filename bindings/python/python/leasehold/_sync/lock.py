@@ -7,7 +7,7 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import Generic, NoReturn, ParamSpec, TypeVar, cast
 
-from leasehold import _base, _grants, _milliseconds, _native, _options, _unreleased
+from leasehold import _base, _grants, _lease_ends, _milliseconds, _native, _options, _unreleased
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
 from leasehold._db import lock_block, plain_block
@@ -53,17 +53,20 @@ class _Held(_base.Held):
     def release(self, *, cooldown: Duration | None = None) -> None:
         """Releases the lease, from any thread. A second call does nothing.
 
+        An open transaction around the acquire or the release keeps an exclusive lock until it ends, unless the lock
+        has ``db=False``.
+
         Args:
-            cooldown: How long the lock then stays unavailable.
+            cooldown: How long the lock stays unavailable after its release, or after that transaction.
 
         Raises:
             LeaseLost: The lease had already ended.
             StoreError: The store did not confirm the release, which is retried in the background.
         """
         _milliseconds.check("cooldown", cooldown)
-        release = self._native.release(cooldown)
-        with _grants.ending(self._native):
-            wait_for(release)
+        for native, release in _lease_ends.start_release(self, cooldown):
+            with _grants.ending(native):
+                wait_for(release)
 
 
 class Lease(_Held, _base.HeldOne):
@@ -88,11 +91,13 @@ class Lease(_Held, _base.HeldOne):
 
         Raises:
             LeaseLost: The lease had already ended.
+            ConfigError: A transaction keeps the lease. It is still held, so export it after the commit.
             Unsupported: The store cannot transfer leases. The lease is still held.
             StoreError: The store failed. The lease has ended, and its release is retried in the background.
         """
         _milliseconds.check("within", within)
-        return wait_for(self._native.export(within))
+        with _lease_ends.exporting(self, within) as export:
+            return wait_for(export)
 
 
 class LeaseSet(_Held, _base.HeldMany):
@@ -106,18 +111,22 @@ _E = TypeVar("_E", bound=_Held | None)
 
 
 def _enter_block(
-    named: Named[_native.Lock], manner: lock_block.Manner, wrap: Callable[[_native.Lease], _L]
+    named: Named[_native.Lock],
+    manner: lock_block.Manner,
+    wrap: Callable[[_native.Lease], _L],
+    limit: Duration | None = None,
 ) -> _L | None:
     if plain_block.is_needed(named):
         block = plain_block.PlainBlock()
-        native = run_blocking(block.acquire(named, manner, pause_thread, wait_in_thread, is_async=False))
+        native = run_blocking(block.acquire(named, manner, limit, pause_thread, wait_in_thread, is_async=False))
     else:
         block = None
-        native = wait_for(lock_block.start(named.fixed, manner))
+        native = wait_for(lock_block.start(named.fixed, manner, limit))
     if native is None:
         return None
     lease = wrap(native)
     lease._block = block
+    lease._named = named
     return lease
 
 
@@ -159,7 +168,7 @@ class _ContextManager(Generic[_E]):
         leases: list[_base.Held] = [lease for lease in ended if lease is not None]
         due = _base.end_blocks(leases, error)
         # If one release raises, dropping the other calls completes them in the background.
-        for native, release in [(native, native.release()) for native in due]:
+        for native, release in [(native, _grants.start_release(native)) for native in due]:
             try:
                 with _grants.ending(native):
                     wait_for(release)
@@ -206,6 +215,8 @@ class Lock(_ContextManager[_L]):
     def acquire(self, wait: Duration | None = None, **unknown: NoReturn) -> _L:
         """Waits for the lock, by default as long as its own `wait`. Only `release` or the exit ends the lease.
 
+        In a transaction, `acquire` and `release` act as the start and the end of a `with` block.
+
         Raises:
             Busy: `wait` is 0 and the lock is not free.
             TimedOut: The lock was not free within `wait`.
@@ -215,16 +226,12 @@ class Lock(_ContextManager[_L]):
         _options.refuse(unknown)
         _milliseconds.check("wait", wait, is_strict=self._named.is_strict)
         check_blocking(is_strict=self._named.is_strict)
-        if wait is None and plain_block.is_needed(self._named):
-            call = run_blocking(lock_block.start_acquire(self._named, wait_in_thread))
-        else:
-            call = self._native.acquire(wait)
-        return _unreleased.keep(self._wrap(wait_for(call)))
+        return _unreleased.keep(cast(_L, _enter_block(self._named, "wait", self._wrap, wait)))
 
     def try_acquire(self) -> _L | None:
         """Returns a lease if the lock is free, and otherwise `None`."""
-        lease = wait_for(self._native.try_acquire())
-        return None if lease is None else _unreleased.keep(self._wrap(lease))
+        lease = _enter_block(self._named, "try", self._wrap)
+        return None if lease is None else _unreleased.keep(lease)
 
     def if_free(self) -> OptionalLock[_L]:
         """Returns a context manager that does not wait, and gives `None` if the lock is busy."""

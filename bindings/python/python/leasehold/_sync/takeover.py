@@ -22,7 +22,7 @@ class Takeover(_ContextManager[Lease], _base.NeedsWith):
             LeaseLost: The ticket has expired or has been used, or the lock was broken.
             StoreError: The store failed for the client's timeout.
         """
-        return _unreleased.keep(Lease(wait(self._native.acquire())))
+        return _unreleased.keep(self._enter())
 
     def _enter(self) -> Lease:
         lease = Lease(wait(self._native.acquire()))

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from types import TracebackType
 from typing import Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, cast
 
-from leasehold import _base, _grants, _milliseconds, _native, _options, _unreleased
+from leasehold import _base, _grants, _lease_ends, _milliseconds, _native, _options, _unreleased
 from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
 from leasehold._db import lock_block, plain_block
@@ -53,9 +53,9 @@ class _Held(_base.Held):
     async def release(self, *, cooldown: Duration | None = None) -> None:
         """Releases the lease, as `leasehold.Lease.release` does. A cancelled release continues in the background."""
         _milliseconds.check("cooldown", cooldown)
-        release = self._native.release(cooldown)
-        with _grants.ending(self._native):
-            await wait_for(release)
+        for native, release in _lease_ends.start_release(self, cooldown):
+            with _grants.ending(native):
+                await wait_for(release)
 
 
 class Lease(_Held, _base.HeldOne):
@@ -66,7 +66,8 @@ class Lease(_Held, _base.HeldOne):
     async def export(self, within: Duration | None = None) -> str:
         """Ends the lease here, and returns a ticket for another process, as `leasehold.Lease.export` does."""
         _milliseconds.check("within", within)
-        return await wait_for(self._native.export(within))
+        with _lease_ends.exporting(self, within) as export:
+            return await wait_for(export)
 
 
 class LeaseSet(_Held, _base.HeldMany):
@@ -80,18 +81,22 @@ _E = TypeVar("_E", bound=_Held | None)
 
 
 async def _enter_block(
-    named: Named[_native.Lock], manner: lock_block.Manner, wrap: Callable[[_native.Lease], _L]
+    named: Named[_native.Lock],
+    manner: lock_block.Manner,
+    wrap: Callable[[_native.Lease], _L],
+    limit: Duration | None = None,
 ) -> _L | None:
     if plain_block.is_needed(named):
         block = plain_block.PlainBlock()
-        native = await block.acquire(named, manner, Pause.wait_async, wait_for, is_async=True)
+        native = await block.acquire(named, manner, limit, Pause.wait_async, wait_for, is_async=True)
     else:
         block = None
-        native = await wait_for(lock_block.start(named.fixed, manner))
+        native = await wait_for(lock_block.start(named.fixed, manner, limit))
     if native is None:
         return None
     lease = wrap(native)
     lease._block = block
+    lease._named = named
     return lease
 
 
@@ -138,7 +143,7 @@ class _ContextManager(Generic[_E]):
         leases: list[_base.Held] = [lease for lease, _ in ended if lease is not None]
         due = _base.end_blocks(leases, body_error)
         # If one release raises, dropping the other calls completes them in the background.
-        for native, release in [(native, native.release()) for native in due]:
+        for native, release in [(native, _grants.start_release(native)) for native in due]:
             try:
                 with _grants.ending(native):
                     await wait_for(release)
@@ -171,16 +176,12 @@ class Lock(_ContextManager[_L]):
         """Waits for the lock, as `leasehold.Lock.acquire` does."""
         _options.refuse(unknown)
         _milliseconds.check("wait", wait, is_strict=self._named.is_strict)
-        if wait is None and plain_block.is_needed(self._named):
-            call = await lock_block.start_acquire(self._named, wait_for)
-        else:
-            call = self._native.acquire(wait)
-        return _unreleased.keep(self._wrap(await wait_for(call)))
+        return _unreleased.keep(cast(_L, await _enter_block(self._named, "wait", self._wrap, wait)))
 
     async def try_acquire(self) -> _L | None:
         """Returns a lease if the lock is free, and otherwise `None`."""
-        lease = await wait_for(self._native.try_acquire())
-        return None if lease is None else _unreleased.keep(self._wrap(lease))
+        lease = await _enter_block(self._named, "try", self._wrap)
+        return None if lease is None else _unreleased.keep(lease)
 
     def if_free(self) -> OptionalLock[_L]:
         """Returns a context manager that does not wait, and gives `None` if the lock is busy."""

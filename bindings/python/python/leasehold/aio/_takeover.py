@@ -18,7 +18,7 @@ class Takeover(_ContextManager[Lease], _base.NeedsWith):
 
     async def acquire(self) -> Lease:
         """Takes the lease over, as `leasehold.Takeover.acquire` does."""
-        return _unreleased.keep(Lease(await wait(self._native.acquire())))
+        return _unreleased.keep(await self._enter())
 
     async def _enter(self) -> Lease:
         lease = Lease(await wait(self._native.acquire()))
