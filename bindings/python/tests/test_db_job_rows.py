@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import gc
+import sqlite3
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -93,6 +95,25 @@ async def test_a_job_that_is_running_in_the_same_database_is_skipped(way, url):
     with billing_in(way.server, url):
         assert (await bill(way, url)).reason == "held"
     assert ((await bill(way, url)).reason, await Shop(way).pay(), way.server.effects) == ("done", 1, 2)
+
+
+@on("async_session-sqlite")
+async def test_a_blocked_statement_leaves_no_cursor_to_the_garbage_collector(way, url):
+    """The collector would close it in the event loop, and wait there for the connection's next statement."""
+
+    def count_cursors():
+        return sum(type(each) is sqlite3.Cursor for each in gc.get_objects())
+
+    with billing_in(way.server, url):
+        gc.collect()
+        gc.disable()
+        try:
+            assert (await bill(way, url)).reason == "held"
+            before = count_cursors()
+            gc.collect()
+            assert count_cursors() == before
+        finally:
+            gc.enable()
 
 
 @on("session-mysql", "async_session-mariadb", "session-sqlite", "async_session-sqlite")

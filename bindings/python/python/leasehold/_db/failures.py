@@ -28,6 +28,18 @@ def describe(error: BaseException) -> Failure:
     return Failure(sqlstate if isinstance(sqlstate, str) else None, number, str(error))
 
 
+def drop_cursor(error: BaseException) -> None:
+    """Frees the cursor that the tracebacks of a failed statement of SQLite keep, while its connection is idle.
+
+    The garbage collector would close one of aiosqlite in the event loop, and block that until the connection's next
+    statement has ended. That one may be waiting for a writer which needs the loop.
+    """
+    original = getattr(error, "orig", None)
+    if isinstance(original, Exception) and type(original).__module__ == "sqlite3":
+        error.__traceback__ = None
+        original.__traceback__ = None
+
+
 def mysql_number(error: BaseException) -> int:
     """Returns the server's number if the exception has the form that MySQL's drivers raise, and otherwise zero."""
     match error.args:

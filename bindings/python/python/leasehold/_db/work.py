@@ -11,7 +11,7 @@ from typing import NamedTuple, TypeAlias
 from leasehold import _grants, _native, _signals
 from leasehold._db import around, django_watch, owners, pending
 from leasehold._db.application import LIBRARIES
-from leasehold._db.failures import describe, mysql_number
+from leasehold._db.failures import describe, drop_cursor, mysql_number
 from leasehold._db.kept import release
 from leasehold._db.link import EndStep, Link, Purpose, only_logged, run_end_steps
 from leasehold._db.lock_block import Block
@@ -90,6 +90,7 @@ class _Phases:
             _signals.pass_on(error)
             self._errors.append(error)
             failure = describe(error)
+            drop_cursor(error)
         else:
             if not self.is_under_way:
                 # `finish_after_commit` has ended the phase.
