@@ -9,7 +9,7 @@ from urllib.parse import unquote, urlsplit
 
 import psycopg
 import pymysql
-from programs import TENANTS
+from programs import OWN_TENANTS, SHARING_TENANTS
 from stores import urls_by_name
 
 import leasehold
@@ -64,20 +64,20 @@ class Database:
             with self._connection.transaction():
                 # Another process of the test may be doing the same.
                 self.sql("SELECT pg_advisory_xact_lock(1)")
-                for schema in ("public", *TENANTS):
+                for schema in ("public", *OWN_TENANTS, *SHARING_TENANTS):
                     self.sql(f"CREATE SCHEMA IF NOT EXISTS {schema}")
                     self.sql(f"SET LOCAL search_path = {schema}")
-                    self._create_missing(schema, scripts)
+                    self._create_missing(schema, _TABLES if schema in SHARING_TENANTS else scripts)
 
-    def _create_missing(self, schema: str, scripts: list[str]) -> None:
+    def _create_missing(self, schema: str, scripts: Iterable[str]) -> None:
         """`CREATE INDEX IF NOT EXISTS` would wait for the transactions of the other process."""
         if self.sql("SELECT to_regclass(%s)", f"{schema}.invoices") == [(None,)]:
             for script in scripts:
                 self.sql(script)
 
-    def rows(self, prefix: str) -> set[Row]:
-        """Returns a program's rows in all tenants."""
-        tenants = ("", *TENANTS) if self.dialect == "postgres" else ("",)
+    def rows(self, prefix: str, schemas: Iterable[str]) -> set[Row]:
+        """Returns a program's rows in the default schema and in these."""
+        tenants = ("", *schemas)
         found = set()
         for name, key in _KEYS.items():
             selects = [f"SELECT '{each}', t.* FROM {table(each, name)} t WHERE {key} LIKE %s" for each in tenants]

@@ -1,6 +1,7 @@
-"""The only ways in which a program with `db` may differ from its twin with a plain transaction.
+"""The only ways in which a program with Leasehold may differ from its twin with a plain transaction.
 
-Never add a row to make a seed pass, unless Leasehold reports the difference to the user.
+A difference is a refusal, a warning that the reference lists, or the documented JSON form of a result.
+Never add a row to make a seed pass: a wrong result is a fault of the product.
 """
 
 import re
@@ -15,100 +16,184 @@ from frameworks import Framework
 from shapes import Shape
 
 Part = Literal["rows", "value", "error", "events", "repeat", "lost update"]
-"""`repeat` is the answer to a second request with the same key. Only several callers can have a `lost update`."""
+"""A `repeat` differs if it gets `ResultUnavailable`. Only several callers can have a `lost update`."""
 
-_CHANGED_BY_JSON = ("tuple", *java.RESULTS_THAT_JSON_CHANGES, *node.RESULTS_THAT_JSON_CHANGES)
+RESULT_UNAVAILABLE = "LH0072"
+OTHER_TENANT = "LH0507"
 _UNSTORABLE = (*python.UNSTORABLE_RESULTS, *java.UNSTORABLE_RESULTS, *node.UNSTORABLE_RESULTS, *rust.UNSTORABLE_RESULTS)
 
 
 @dataclass(frozen=True)
-class Difference:
-    """A program to which a difference applies may fail with its code, and its work must then have rolled back."""
+class Refusal:
+    """An error with which a program may fail. Nothing of its work may then have committed."""
 
     reason: str
-    code: str | None
-    """The error or warning that reports it. Only the difference that is the promise itself has none."""
+    code: str
+    applies: Callable[[Shape, Framework], bool]
+    is_before_work: bool = False
+    """Whether the work must not have begun, so that it has not charged the gateway either."""
+
+
+@dataclass(frozen=True)
+class Caution:
+    """A warning that a program may log."""
+
+    reason: str
+    code: str
     applies: Callable[[Shape, Framework], bool]
     excuses: tuple[Part, ...] = ()
-    """What may differ if the code is only logged. Under `strict`, the same program must then fail."""
+    """What may differ if it is logged."""
     is_after_commit: bool = False
-    """Whether it is too late to roll back, so that `strict` only logs it too."""
+    """Whether it is too late to roll back. Otherwise the same program must fail under `strict`."""
 
 
-DIFFERENCES = [
-    Difference(
-        "A result is stored as JSON, and the first caller gets what a repeat would get.",
-        None,
-        lambda shape, _: "call" in shape.calls and shape.option("result") in _CHANGED_BY_JSON,
-        excuses=("value",),
-    ),
-    Difference(
-        "Work is refused if it commits, or if Leasehold could not commit its key with it.",
+REFUSALS = [
+    Refusal(
+        "The caller's transaction cannot write, has ended, or has an end that Leasehold cannot see.",
         "LH0062",
-        lambda shape, framework: expectations.expected(shape, framework) in (Expected.REFUSAL, Expected.REPORTED),
+        expectations.cannot_join,
+        is_before_work=True,
     ),
-    Difference(
-        "Work is refused in psycopg's pipeline mode, where a statement's result comes too late.",
+    Refusal(
+        "In psycopg's pipeline mode, a statement's result comes too late.",
         "LH0062",
         lambda shape, _: shape.option("context") == "pipeline",
+        is_before_work=True,
     ),
-    Difference(
-        "Work fails if it swallows an error that has aborted its transaction, whose commit would do nothing.",
+    Refusal(
+        "Spring does not start if a method with `db` may run without a transaction that can write.",
+        "db needs a transaction that can write",
+        lambda shape, _: shape.option("transactional") in java.ATTRIBUTES_THAT_CANNOT_WRITE,
+        is_before_work=True,
+    ),
+    Refusal(
+        "In a transaction on MySQL or SQLite, a job cannot ask whether its lock's holder works in this database.",
+        "may be for another database",
+        lambda shape, framework: expectations.has_joined_job(shape, framework) and shape.database != "postgres",
+        is_before_work=True,
+    ),
+    Refusal(
+        "Another tenant has done the key.",
+        OTHER_TENANT,
+        lambda shape, _: shape.tenancy == "shared keys" and shape.is_idempotent,
+        is_before_work=True,
+    ),
+    Refusal(
+        "A call or job without `db` would stay done after a rollback.",
+        "LH0542",
+        lambda shape, _: shape.marks_before_commit,
+        is_before_work=True,
+    ),
+    Refusal(
+        "A lock without `db` cannot renew the snapshot of its transaction.",
+        "LH0543",
+        lambda shape, _: expectations.may_have_old_snapshot(shape),
+        is_before_work=True,
+    ),
+    Refusal(
+        "A declaration asks for a commit after an exception.",
+        "LH0569",
+        lambda shape, _: java.would_commit_failure(shape),
+        is_before_work=True,
+    ),
+    Refusal(
+        "In Node.js, a lock joins only a transaction that it is given.",
+        "LH0571",
+        lambda shape, _: shape.option("inner lock") == "inferred",
+        is_before_work=True,
+    ),
+    Refusal(
+        "The work commits.",
+        "LH0062",
+        lambda shape, _: shape.work == "commit and exception",
+    ),
+    Refusal(
+        "The work swallows an error that has aborted its transaction, whose commit would do nothing.",
         "LH0062",
         lambda shape, framework: expectations.expected(shape, framework) in (Expected.ERROR, Expected.SUCCESS_OR_ERROR),
     ),
-    Difference(
-        "Work fails if it marks its transaction for rollback, because work that returns has committed.",
+    Refusal(
+        "The work marks its transaction for rollback, but work that returns has committed.",
         "LH0062",
         lambda shape, _: shape.option("failure") == "set_rollback" or shape.option("inner atomic") == "savepoint=False",
     ),
-    Difference(
-        "The error of a callback is logged, because a caller would take it for a failure of the work.",
-        "a callback has failed after the commit",
-        lambda shape, _: shape.option("on_commit") == "fails",
-        excuses=("error", "value", "events", "rows"),
-        is_after_commit=True,
+    Refusal(
+        "The work rolls back Knex's transaction, which only Leasehold ends.",
+        "LH0062",
+        lambda shape, framework: shape.option("ending") == "rollback" and framework.name == "knex",
     ),
-    Difference(
-        "A result that is not JSON cannot be given to a repeat.",
+    Refusal(
+        "The work chooses a tenant that has other tables for its keys and fences.",
+        "LH0062",
+        lambda shape, _: shape.option("tenant") == "work sets schema",
+    ),
+    Refusal(
+        "In Node.js, `db` is an ORM's object for a nested transaction, which Leasehold has not handed out.",
+        "only the work's own tx can be db",
+        lambda shape, _: shape.work == "own transaction" and shape.option("queries") == "failed inner lock",
+    ),
+    Refusal(
+        "`maxIdle` ends work that waits for a connection of its own full pool.",
+        node.IDLE_ERROR,
+        lambda shape, _: shape.option("global read") == "with a full pool",
+    ),
+    Refusal(
+        "A lock cannot reload a collection of JPA whose filter it does not know.",
+        "LH0546",
+        lambda shape, _: java.reads_filtered_collection(shape),
+    ),
+    Refusal(
+        "A lock cannot refresh an entity that has changes of its own.",
+        "LH0547",
+        lambda shape, _: shape.option("own change") == "account",
+    ),
+    Refusal(
+        "A lock without `db` refreshes no entity of JPA.",
+        "LH0547",
+        lambda shape, framework: framework.name in java.JPA and java.writes_earlier_entity_under_plain_lock(shape),
+    ),
+    Refusal(
+        "A lock without `db` refreshes no object of SQLAlchemy.",
+        "LH0547",
+        lambda shape, framework: framework.name in python.SQLALCHEMY and python.has_object_before_plain_lock(shape),
+    ),
+    Refusal(
+        "The work chooses its tenant after its key has been claimed.",
+        "LH0570",
+        lambda shape, _: shape.option("tenant") in ("work routes", "work sets schema"),
+    ),
+    Refusal(
+        "An extension takes a query out of the transaction.",
+        "LH0575",
+        lambda shape, _: shape.option("extension") == "batch around each query" or shape.option("queries") == "batch",
+    ),
+]
+
+WARNINGS = [
+    Caution(
+        "The stored form of the result would lose or reveal data.",
         "LH0521",
         lambda shape, _: "call" in shape.calls and shape.option("result") in _UNSTORABLE,
         excuses=("repeat",),
     ),
-    Difference(
-        "A result that is too large, or is not JSON, is not stored.",
+    Caution(
+        "Such a result is not stored, nor is one that is too large.",
         "LH0522",
         lambda shape, _: "call" in shape.calls and shape.option("result") in ("large text", *_UNSTORABLE),
         excuses=("repeat",),
     ),
-    Difference(
+    Caution(
         "A lock cannot bring a replica up to date.",
         "LH0548",
-        lambda shape, _: shape.option("router") == "lagging replica" and shape.debits,
+        lambda shape, _: shape.option("router") == "lagging replica",
         excuses=("lost update",),
     ),
-    Difference(
-        "A lock without `db` ends before the caller's transaction commits.",
-        "LH0541",
-        lambda shape, _: shape.calls[0] == "plain lock" and shape.has_transaction,
-    ),
-    Difference(
-        "A lock without `db` has no fence, although its transaction keeps it.",
-        "LH0543",
-        lambda shape, _: shape.calls[-1] == "plain lock",
-    ),
-    Difference(
-        "A lock without `db` cannot refresh what its transaction has read.",
-        "LH0543",
-        expectations.reads_old_balance,
-        excuses=("lost update",),
-    ),
-    Difference(
+    Caution(
         "A retry would repeat a write on another connection.",
         "LH0561",
         lambda shape, _: shape.work == "other connection",
     ),
-    Difference(
+    Caution(
         "A retry would repeat what the work has committed by itself.",
         "LH0567",
         lambda shape, _: shape.work == "commit and exception",
@@ -116,136 +201,80 @@ DIFFERENCES = [
         excuses=("error",),
         is_after_commit=True,
     ),
-    Difference(
+    Caution(
+        "`maxIdle` has ended the work.",
+        "LH0573",
+        lambda shape, _: shape.option("global read") == "with a full pool",
+    ),
+    Caution(
         "A later run repeats what the work has committed by itself.",
         "LH0578",
         lambda shape, _: shape.work == "commit and exception",
         is_after_commit=True,
     ),
-    Difference(
-        "Spring keeps a lock without `db` for its caller's transaction, and cannot refresh what that has read.",
-        "LH0543",
-        lambda shape, framework: (
-            framework.name in java.SPRING and shape.calls[0] == "plain lock" and "transaction" in shape.before
-        ),
-    ),
-    Difference(
-        "A retry would repeat a separate transaction of Spring.",
-        "LH0563",
-        lambda shape, framework: framework.name in java.SPRING and shape.work == "other connection",
-    ),
-    Difference(
-        "In Java, a result that JSON turns into another class is changed only for a repeat.",
-        "LH0523",
-        lambda shape, _: "call" in shape.calls and shape.option("result") in java.RESULTS_THAT_JSON_CHANGES,
-        excuses=("repeat",),
-    ),
-    Difference(
-        "An exception rolls back although a declaration says otherwise.",
-        "LH0569",
-        lambda shape, _: java.would_commit_failure(shape),
-        excuses=("rows", "events", "error"),
-    ),
-    Difference(
-        "Spring does not start if a method with `db` may run without a transaction that can write.",
-        "db needs a transaction that can write",
-        lambda shape, _: shape.option("transactional") in java.ATTRIBUTES_THAT_CANNOT_WRITE,
-    ),
-    Difference(
-        "The key is claimed before the work's first line, and so before a tenant that is chosen there.",
-        "LH0570",
-        lambda shape, _: shape.option("tenant") in ("work routes", "work sets schema"),
-        excuses=("rows",),
-    ),
-    Difference(
-        "Work is refused if that tenant has other tables for its keys and fences.",
-        "LH0062",
-        lambda shape, _: shape.option("tenant") == "work sets schema",
-    ),
-    Difference(
-        "Work is refused if it rolls back Knex's transaction, because only Leasehold ends that.",
-        "LH0062",
-        lambda shape, framework: shape.option("ending") == "rollback" and framework.name == "knex",
-    ),
-    Difference(
-        "In Node.js, `db` refuses an ORM's object for a nested transaction, which Leasehold has not handed out.",
-        "only the work's own tx can be db",
-        lambda shape, _: shape.work == "own transaction" and shape.option("queries") == "failed inner lock",
-    ),
-    Difference(
-        "A lock cannot reload a collection of JPA whose filter it does not know.",
-        "LH0546",
-        lambda shape, _: java.reads_filtered_collection(shape),
-    ),
-    Difference(
-        "A lock cannot refresh an entity that has changes of its own.",
-        "LH0547",
-        lambda shape, _: shape.option("own change") == "account",
-        excuses=("lost update",),
-    ),
-    Difference(
-        "A lock without `db` refreshes no entity.",
-        "LH0547",
-        java.writes_earlier_entity_under_plain_lock,
-        excuses=("lost update",),
-    ),
-    Difference(
-        "A repeat gets plain data instead of an instance of a class.",
-        "LH0525",
-        lambda shape, _: "call" in shape.calls and shape.option("result") in node.INSTANCES,
-    ),
-    Difference(
-        "In Node.js, `strict` refuses to infer a lock's transaction from its context.",
-        "LH0571",
-        lambda shape, _: shape.option("inner lock") == "inferred" or shape.option("limiter") == "shared",
-    ),
-    Difference(
-        "Another request that runs in the work's context joins its transaction, and is undone with that.",
-        "LH0572",
-        lambda shape, _: shape.option("limiter") == "shared",
-        excuses=("rows",),
-    ),
-    Difference(
-        "Leasehold cannot tell such a request from an inner lock that has inferred its transaction.",
-        "LH0572",
-        lambda shape, _: shape.option("inner lock") == "inferred",
-    ),
-    Difference(
-        "A row that the work reads on another connection may be older than its lock.",
-        "LH0548",
-        lambda shape, _: shape.option("global read") == "of the changed row",
-    ),
-    *(
-        Difference(
-            "`maxIdle` ends work that waits for a connection of its own full pool.",
-            code,
-            lambda shape, _: shape.option("global read") == "with a full pool",
-        )
-        for code in ("LH0573", node.IDLE_ERROR)
-    ),
-    Difference(
-        "A retry would repeat a query that an extension has taken out of the transaction.",
-        "LH0575",
-        lambda shape, _: shape.option("extension") == "batch around each query" or shape.option("queries") == "batch",
+    Caution(
+        "Finished work does not fail because of its callback, or its caller would repeat it.",
+        "a callback has failed after the commit",
+        lambda shape, _: shape.option("on_commit") == "fails",
+        excuses=("error", "value", "events", "rows"),
+        is_after_commit=True,
     ),
 ]
 
+_JSON_FORMS = {
+    "tuple": (r"^\((.*)\)$", r"[\1]"),
+    "absent field": (r", note=undefined\(undefined\)", ""),
+    "Date": (r"Date\((.*?)\)", r"\1"),
+    "Buffer": (r"Buffer\((.*?\))\)", r"Object(type=Buffer, data=Array(\1))"),
+    "toJSON": (r"Money\(cents=number\(5\)\)", "0.05"),
+    "Map with a Long": (r"Long\(", "Integer("),
+}
+"""For a value of the axis `result`: the edit that turns its description into that of its documented JSON form."""
 
-def listed(shape: Shape, framework: Framework) -> list[Difference]:
-    return [difference for difference in DIFFERENCES if difference.applies(shape, framework)]
+
+@dataclass(frozen=True)
+class Listed:
+    """The differences that apply to one program."""
+
+    shape: Shape
+    refusals: list[Refusal]
+    warnings: list[Caution]
+
+    def refusal_in(self, error: str | None) -> Refusal | None:
+        """Returns the first refusal whose code the error has."""
+        return next((each for each in self.refusals if error and each.code in error), None)
+
+    def is_stopped_by(self, error: str | None) -> bool:
+        """Returns whether the error is a refusal, or a warning that `strict` has raised."""
+        is_raised = self.shape.strict and any(each.code in (error or "") for each in self.warnings)
+        return is_raised or self.refusal_in(error) is not None
+
+    def excuse_for(self, part: Part, log: Iterable[str]) -> Caution | None:
+        """Returns a warning in the log that lets `part` differ."""
+        text = "\n".join(log)
+        return next((each for each in self.warnings if part in each.excuses and each.code in text), None)
+
+    def preventable_in(self, log: Iterable[str]) -> set[str]:
+        """Returns the logged warnings that `strict` must turn into errors."""
+        return mistakes_in(log) & {each.code for each in self.warnings if not each.is_after_commit}
+
+    def check_log(self, log: Iterable[str]) -> None:
+        """Harmless code gets no warning, and the code of a refusal is never just a warning."""
+        unlisted = mistakes_in(log) - {each.code for each in self.warnings}
+        assert not unlisted, f"the program logs {sorted(unlisted)}"
+
+
+def listed(shape: Shape, framework: Framework) -> Listed:
+    refusals = [each for each in REFUSALS if each.applies(shape, framework)]
+    return Listed(shape, refusals, [each for each in WARNINGS if each.applies(shape, framework)])
+
+
+def json_form(shape: Shape, response: str | None) -> str | None:
+    """Returns the description of a result after it has been stored."""
+    edit = _JSON_FORMS.get(shape.option("result") or "")
+    return re.sub(*edit, response) if edit and response and "call" in shape.calls else response
 
 
 def mistakes_in(lines: Iterable[str]) -> set[str]:
     """Returns the codes of the mistakes that these errors or warnings name."""
     return {code for line in lines for code in re.findall(r"LH05\d\d", line)}
-
-
-def refusal_in(error: str | None, differences: Iterable[Difference]) -> Difference | None:
-    """Returns the difference whose code the error has."""
-    return next((each for each in differences if error and each.code and each.code in error), None)
-
-
-def excuse_for(part: Part, differences: Iterable[Difference], log: Iterable[str]) -> Difference | None:
-    """Returns a difference that lets `part` differ, and that the log reports."""
-    text = "\n".join(log)
-    return next((each for each in differences if part in each.excuses and (each.code or "") in text), None)

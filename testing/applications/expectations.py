@@ -17,19 +17,15 @@ class Expected(Enum):
 
 
 PLANNED_FAILURE = re.compile("planned failure")
-REFUSAL = re.compile("LH0062")
 CONFLICT = re.compile("could not serialize|TransactionWriteConflict|deadlock|Record has changed|LH0063", re.IGNORECASE)
 """The errors after which any application retries its transaction. The second is Prisma's for a failed `COMMIT`."""
 
 
 def expected(shape: Shape, framework: Framework) -> Expected:
     """The first row that applies decides."""
-    has_open_read = shape.before == "read" and shape.database != "sqlite"
     table = [
-        (shape.before == "read-only transaction", Expected.REFUSAL),
-        (shape.before == "finished transaction" and not framework.has("callback_transactions"), Expected.REFUSAL),
-        (has_open_read and framework.has("refuses_open_reads"), Expected.REFUSAL),
-        (shape.before == "write" and framework.has("refuses_open_writes"), Expected.REFUSAL),
+        (cannot_join(shape, framework), Expected.REFUSAL),
+        (shape.marks_before_commit, Expected.REFUSAL),
         (shape.work == "commit and exception", Expected.REPORTED),
         (shape.work == "exception", Expected.PLANNED_FAILURE),
         # PostgreSQL aborts the whole transaction.
@@ -39,6 +35,18 @@ def expected(shape: Shape, framework: Framework) -> Expected:
         (shape.after == "changed search path", Expected.SUCCESS_OR_ERROR),
     ]
     return next((result for applies, result in table if applies), Expected.SUCCESS)
+
+
+def cannot_join(shape: Shape, framework: Framework) -> bool:
+    """Returns whether the caller has a transaction in which work with `db` is refused."""
+    match shape.before:
+        case "finished transaction":
+            return not framework.has("callback_transactions")
+        case "read":
+            return framework.has("refuses_open_reads") and shape.database != "sqlite"
+        case "write":
+            return framework.has("refuses_open_writes")
+    return shape.before == "read-only transaction"
 
 
 def may_conflict(shape: Shape, framework: Framework, error: str) -> bool:
@@ -54,6 +62,9 @@ def may_conflict(shape: Shape, framework: Framework, error: str) -> bool:
     if shape.isolation == "serializable" and shape.habits:
         # A habit may read a whole table.
         return True
+    if shape.isolation == "serializable" and has_joined_job(shape, framework) and shape.after == "database restored":
+        # The job's marker makes it read its missing row. MySQL then locks that gap, and PostgreSQL the page.
+        return True
     has_snapshot = shape.isolation in ("repeatable read", "serializable")
     if (
         shape.database != "postgres"
@@ -65,22 +76,21 @@ def may_conflict(shape: Shape, framework: Framework, error: str) -> bool:
         return True
     if shape.keys == "unrelated" and not shape.has_tenants:
         return False
+    if has_snapshot and shape.option("versioned row"):
+        # The callers change that row without a lock.
+        return True
     waits_in_transaction = _begins_before_call(shape, framework) or len(shape.calls) > 1
     return has_snapshot and waits_in_transaction
 
 
-def reads_old_balance(shape: Shape, framework: Framework) -> bool:
-    """Returns whether a lock without `db` comes after a read that it cannot refresh."""
-    if shape.calls[-1] != "plain lock":
-        return False
-    if any(habit.before for habit in shape.habits):
-        # The habit may have loaded the account.
-        return True
-    has_read = shape.before.endswith("read") and _begins_before_call(shape, framework)
-    # A job that joins the caller's transaction must read its fence, to find out whether the snapshot is too old.
-    has_read = has_read or (shape.has_transaction and shape.calls[0] == "job")
-    has_snapshot = shape.database in ("mysql", "mariadb") and shape.isolation == "repeatable read"
-    return has_read and has_snapshot
+def may_have_old_snapshot(shape: Shape) -> bool:
+    """Returns whether a lock without `db` is inside a transaction that keeps the snapshot of its first read."""
+    is_in_transaction = shape.calls[-1] == "plain lock" or (shape.calls[0] == "plain lock" and shape.has_transaction)
+    return is_in_transaction and shape.database in ("mysql", "mariadb") and shape.isolation == "repeatable read"
+
+
+def has_joined_job(shape: Shape, framework: Framework) -> bool:
+    return "job" in shape.calls[1:] or ("job" in shape.calls and _begins_before_call(shape, framework))
 
 
 def _begins_before_call(shape: Shape, framework: Framework) -> bool:

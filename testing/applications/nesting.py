@@ -1,7 +1,8 @@
 """The table of nesting cases: what a lock does inside work with `db`, in every language.
 
 In the names, a lock is *plain* without `db`, and *joined* with the `db` of the work around it. It is *kept* once its
-block has ended while the transaction goes on. The *outermost* lock has `db`, and has begun the transaction.
+block has ended while the transaction goes on. The *outermost* lock has `db`, and has begun the transaction. An
+*unrelated* one has `db=False` or its like.
 """
 
 from nesting_steps import (
@@ -10,6 +11,8 @@ from nesting_steps import (
     LONG,
     PAUSE,
     SHORT,
+    TURN,
+    USE_LIMITER,
     Row,
     Step,
     acquire,
@@ -19,15 +22,18 @@ from nesting_steps import (
     call,
     catch,
     elsewhere,
+    in_scope,
     job,
     lock,
     mark,
+    plain,
     probe,
     savepoint,
     together,
     transaction,
     wait_for,
     with_db,
+    with_stranger,
 )
 
 
@@ -90,15 +96,16 @@ ROWS = [
         [call(lock("a b"), probe("a"), probe("b")), probe("a"), probe("b")],
         "held, held, free, free",
     ),
-    Row(
-        "a reentrant lock is kept",
-        [call(lock("a", reentrant=True), probe("a")), probe("a")],
-        "held, free",
-        {"java": "free, free"},
-    ),
+    Row("a reentrant lock is kept", [call(lock("a", reentrant=True), probe("a")), probe("a")], "held, free"),
     Row("a read lock ends with its block", [call(lock("a", probe("a"), kind="read"), probe("a"))], "held, free"),
     Row("a semaphore ends with its block", [call(lock("a", kind="semaphore"), probe("a"))], "free"),
-    Row("a lease from acquire ends at its release", [call(acquire("a", probe("a")), probe("a"))], "held, free"),
+    Row(
+        "a lease from acquire is kept",
+        [call(acquire("a"), probe("a")), probe("a")],
+        "held, free",
+        {"python": "free, free"},
+    ),
+    Row("an unrelated lock ends with its block", [call(lock("a", form="unrelated"), probe("a"))], "free"),
     Row("a lock around the call ends with its block", [lock("a", call(), probe("a")), probe("a")], "held, free"),
     # The same name after a kept lock.
     Row("a plain lock after a kept lock", [call(lock("a"), ask("a"), probe("a"))], "got, held"),
@@ -122,25 +129,25 @@ ROWS = [
         "acquire after a kept lock",
         [call(lock("a"), ask("a", form="acquire"), probe("a"))],
         "got, held",
-        {"python": "timed out, held", "node": "timed out, held"},
+        {"python": "timed out, held"},
     ),
     Row(
         "a try of acquire after a kept lock",
         [call(lock("a"), ask("a", form="acquire", wait=0), probe("a"))],
         "got, held",
-        {"python": "busy, held", "node": "busy, held"},
+        {"python": "busy, held"},
     ),
     Row(
         "acquire without a wait after a kept lock",
         [call(lock("a"), ask_without_wait("a", form="acquire"), probe("a"))],
         "got, held",
-        {"python": "refused, held", "node": "timed out, held"},
+        {"python": "refused, held"},
     ),
     Row(
         "acquire of a read lock after a kept lock",
         [call(lock("a"), ask("a", form="acquire", kind="read"), probe("a"))],
         "got, held",
-        {"python": "timed out, held", "node": "timed out, held"},
+        {"python": "timed out, held"},
     ),
     Row("a plain lock after a kept joined lock", [call(with_db("a"), ask("a"), probe("a"))], "got, held"),
     Row("a joined lock after a kept joined lock", [call(with_db("a"), ask("a", form="db"), probe("a"))], "got, held"),
@@ -222,7 +229,6 @@ ROWS = [
         "a reentrant lock inside a reentrant lock",
         [call(lock("a", ask("a", reentrant=True), reentrant=True), probe("a"))],
         "got, held",
-        {"java": "got, free"},
     ),
     Row(
         "a reentrant joined lock inside a reentrant lock",
@@ -311,13 +317,15 @@ ROWS = [
     Row("acquire beside a plain lock", [call(beside(lock("a"), ask("a", form="acquire")))], "first, timed out, done"),
     Row(
         "a plain lock takes its turn",
-        [call(behind(lock("a"), ask("a", wait=LONG)), probe("a"))],
+        [call(behind(lock("a"), ask("a", wait=TURN)), probe("a"))],
         "first, leaves, got, held",
+        {"python": "first, leaves, timed out, held"},
     ),
     Row(
         "a read lock takes its turn",
-        [call(behind(lock("a"), ask("a", kind="read", wait=LONG)), probe("a"))],
+        [call(behind(lock("a"), ask("a", kind="read", wait=TURN)), probe("a"))],
         "first, leaves, got, held",
+        {"python": "first, leaves, timed out, held"},
     ),
     Row(
         "a joined lock takes its turn",
@@ -325,14 +333,22 @@ ROWS = [
         "first, leaves, got, held",
     ),
     Row(
+        "another branch takes a kept lock",
+        [call(lock("a"), together([ask("a")]), probe("a"))],
+        "got, held",
+        {"python": "timed out, held"},
+    ),
+    Row(
         "a plain lock takes its turn at a kept lock",
         [call(lock("a"), behind(lock("a"), ask("a", wait=LONG)), probe("a"))],
         "first, leaves, got, held",
+        lacking=("python",),
     ),
     Row(
         "readers share a kept lock",
         [call(lock("a"), beside(lock("a", kind="read"), ask("a", kind="read")))],
         "first, got, done",
+        lacking=("python",),
     ),
     Row(
         "the branches of a scope share a lock",
@@ -340,54 +356,21 @@ ROWS = [
         "first, got, done, held",
     ),
     # The default wait for a busy lock. `got` means that it has outlasted two TTLs.
-    Row("the first plain lock has no limit", [call(ask_without_wait(BUSY))], "got"),
+    Row("the first plain lock has a limit", [call(ask_without_wait(BUSY))], "timed out"),
     Row("the first joined lock has a limit", [call(ask_without_wait(BUSY, form="db"))], "timed out"),
-    Row("a lock inside the outermost lock has no limit", [with_db("a", ask_without_wait(BUSY))], "got"),
-    Row("a lock after a read lock has no limit", [call(lock("a", kind="read"), ask_without_wait(BUSY))], "got"),
-    Row("a lock inside acquire has no limit", [call(acquire("a", ask_without_wait(BUSY)))], "got"),
+    Row("a lock inside the outermost lock has a limit", [with_db("a", ask_without_wait(BUSY))], "timed out"),
+    Row("a read lock has a limit", [call(ask_without_wait(BUSY, kind="read"))], "timed out"),
+    Row("a semaphore has a limit", [call(ask_without_wait(BUSY, kind="semaphore"))], "timed out"),
+    Row("acquire has a limit", [call(ask_without_wait(BUSY, form="acquire"))], "timed out"),
+    Row("a reentrant lock has a limit", [call(ask_without_wait(BUSY, reentrant=True))], "timed out"),
+    Row("several names have a limit", [call(ask_without_wait(f"a {BUSY}"))], "timed out"),
+    Row("an unrelated lock has no limit", [call(lock("a"), ask_without_wait(BUSY, form="unrelated"))], "got"),
     Row("a lock after the transaction has no limit", [call(lock("a")), ask_without_wait(BUSY)], "got"),
     Row("a given wait outlasts the limit", [call(lock("a"), ask(BUSY, ttl=SHORT, wait=LONG))], "got"),
     Row("a plain lock has a limit after a kept lock", [call(lock("a"), ask_without_wait(BUSY))], "timed out"),
     Row("a plain lock has a limit inside a plain lock", [call(lock("a", ask_without_wait(BUSY)))], "timed out"),
-    Row(
-        "a read lock has a limit after a kept lock", [call(lock("a"), ask_without_wait(BUSY, kind="read"))], "timed out"
-    ),
-    Row(
-        "a read lock has a limit inside a plain lock",
-        [call(lock("a", ask_without_wait(BUSY, kind="read")))],
-        "timed out",
-    ),
-    Row(
-        "a semaphore has a limit after a kept lock",
-        [call(lock("a"), ask_without_wait(BUSY, kind="semaphore"))],
-        "timed out",
-    ),
-    Row(
-        "a semaphore has a limit inside a plain lock",
-        [call(lock("a", ask_without_wait(BUSY, kind="semaphore")))],
-        "timed out",
-    ),
-    Row(
-        "acquire has a limit after a kept lock", [call(lock("a"), ask_without_wait(BUSY, form="acquire"))], "timed out"
-    ),
-    Row(
-        "acquire has a limit inside a plain lock",
-        [call(lock("a", ask_without_wait(BUSY, form="acquire")))],
-        "timed out",
-    ),
-    Row(
-        "a reentrant lock has a limit after a kept lock",
-        [call(lock("a"), ask_without_wait(BUSY, reentrant=True))],
-        "timed out",
-    ),
-    Row("several names have a limit after a kept lock", [call(lock("a"), ask_without_wait(f"a {BUSY}"))], "timed out"),
     Row("a plain lock has a limit after a joined lock", [call(with_db("a"), ask_without_wait(BUSY))], "timed out"),
     Row("a plain lock has a limit inside a joined lock", [call(with_db("a", ask_without_wait(BUSY)))], "timed out"),
-    Row(
-        "a plain lock has a limit after a kept lock, inside the outermost lock",
-        [with_db("a", lock("b"), ask_without_wait(BUSY))],
-        "timed out",
-    ),
     Row(
         "a plain lock has a limit in an inner transaction",
         [call(lock("a"), elsewhere(with_db("b", ask_without_wait(BUSY), wait=LONG)))],
@@ -445,6 +428,25 @@ ROWS = [
         "refused",
         {"rust": "busy"},
     ),
+    # Calls and jobs without `db`. A refusal fails only them, and not the transaction.
+    Row("a plain call is refused", [call(catch(plain("call", mark("ran"))), mark("goes on"))], "needs db, goes on"),
+    Row("a plain job is refused", [call(catch(plain("job", mark("ran"))), mark("goes on"))], "needs db, goes on"),
+    Row(
+        "an unrelated call stays done after the rollback",
+        [catch(call(plain("call", mark("ran"), unrelated=True), FAIL)), plain("call", mark("again"))],
+        "ran, failed",
+    ),
+    # A context never shares a lock or joins a transaction.
+    Row(
+        "a lock with the work's pool is refused",
+        [call(ask("a", form="pool"), probe("a"), mark("goes on"))],
+        "needs tx, free, goes on",
+    ),
+    Row(
+        "a stranger in a limiter has its own scope",
+        [with_stranger(ask("a", reentrant=True, wait=0), in_scope(lock("a", USE_LIMITER, reentrant=True)))],
+        "busy",
+    ),
     # The caller's own transaction.
     Row(
         "a joined lock is kept until the caller commits",
@@ -464,13 +466,17 @@ ROWS = [
     Row(
         "a plain lock in the caller's transaction",
         [transaction(lock("a"), probe("a")), probe("a")],
-        "free, free",
-        {"spring-jdbc": "held, free"},
+        "held, free",
+    ),
+    Row(
+        "an unrelated lock in the caller's transaction",
+        [transaction(lock("a", form="unrelated"), probe("a"))],
+        "free",
     ),
     Row(
         "a plain lock after a call in the caller's transaction",
-        [transaction(call(), lock("a", wait=LONG), probe("a"))],
-        "free",
+        [transaction(call(), lock("a", wait=LONG), probe("a")), probe("a")],
+        "held, free",
     ),
     Row(
         "a joined lock again in the caller's transaction",
@@ -504,9 +510,9 @@ ROWS = [
         "timed out",
     ),
     Row(
-        "a plain lock has no limit inside the first joined lock of the caller's transaction",
-        [transaction(with_db("a", ask_without_wait(BUSY)))],
-        "got",
+        "a plain lock has a limit in the caller's transaction",
+        [transaction(ask_without_wait(BUSY))],
+        "timed out",
     ),
     Row(
         "a callback after the commit takes the same lock",

@@ -13,6 +13,8 @@ BUSY = "busy"
 LONG = 120_000
 SHORT = 200
 """A wait or TTL, in milliseconds, that a program can sit out."""
+TURN = 2_000
+"""A wait that outlasts another branch's `PAUSE`."""
 
 
 @dataclass(frozen=True)
@@ -23,18 +25,20 @@ class Row:
     """The program's events, and then its error if it has one."""
     differences: dict[str, str] = field(default_factory=dict)
     """The results of the frameworks or languages for which the manual documents another."""
+    lacking: tuple[str, ...] = ()
+    """The languages in which the program cannot reach its case."""
 
     def result_in(self, framework: Framework) -> str:
         return self.differences.get(framework.name, self.differences.get(framework.language, self.result))
 
     def runs_in(self, framework: Framework) -> bool:
-        return all(_can_run(framework, step) for step in walk(self.steps))
+        return framework.language not in self.lacking and all(_can_run(framework, step) for step in walk(self.steps))
 
 
 def walk(steps: list[Step]) -> Iterator[Step]:
     for step in steps:
         yield step
-        for body in [step.get("body", []), *step.get("branches", [])]:
+        for body in [step.get("body", []), step.get("steps", []), *step.get("branches", [])]:
             yield from walk(body)
 
 
@@ -49,6 +53,12 @@ def _can_run(framework: Framework, step: Step) -> bool:
         case {"do": "together"}:
             # Another thread is never part of Java's work.
             return framework.language != "java"
+        case {"do": "with_neighbour"}:
+            # Only their contexts pass to other tasks and threads.
+            return framework.language in ("python", "node")
+        case {"form": "pool"}:
+            # Elsewhere the pool, connection or session is the usual way to join.
+            return framework.language == "node"
         case {"form": "db", "wait": None} if framework.name in ("rust", "spring-jdbc"):
             # `run_in` and `LeaseholdTemplate` require a wait.
             return False
@@ -67,13 +77,18 @@ def call(*body: Step, name: str = "call") -> Step:
 
 
 def job(*body: Step) -> Step:
-    return {"do": "job", "name": "job", "db": True, "body": list(body)}
+    return {"do": "job", "name": "job", "db": True, "period": None, "body": list(body)}
+
+
+def plain(kind: str, *body: Step, unrelated: bool = False) -> Step:
+    """A call or a job without `db`."""
+    return {"do": f"plain_{kind}", "name": "plain", "unrelated": unrelated, "body": list(body)}
 
 
 def lock(names: str, *body: Step, **options: Any) -> Step:
     """A block of a lock without `db`. Spaces separate the names of a lock that has several."""
     form = options.pop("form", "block")
-    if not options and " " not in names and form != "acquire":
+    if not options and " " not in names and form in ("block", "db"):
         # Spring runs this step with an annotation.
         return {"do": "lock", "name": names, "db": form == "db", "body": list(body)}
     defaults = {"kind": "all" if " " in names else "mutex", "reentrant": False, "ttl": LONG, "wait": LONG}
@@ -123,6 +138,15 @@ def together(*branches: list[Step]) -> Step:
     return {"do": "together", "branches": list(branches)}
 
 
+def with_stranger(request: Step, *body: Step) -> Step:
+    """Another caller's `request` runs in the context in which the body has `USE_LIMITER`."""
+    return {"do": "with_neighbour", "steps": [request], "body": list(body)}
+
+
+def in_scope(*body: Step) -> Step:
+    return {"do": "in_scope", "body": list(body)}
+
+
 def probe(name: str) -> Step:
     return {"do": "probe", "name": name}
 
@@ -136,4 +160,5 @@ def wait_for(event: str) -> Step:
 
 
 FAIL: Step = {"do": "fail"}
+USE_LIMITER: Step = {"do": "use_limiter"}
 PAUSE: Step = {"do": "sleep", "millis": 100}

@@ -6,7 +6,11 @@ from typing import Any
 from frameworks import Framework
 from shapes import POOL_SIZE, Shape, Step, step
 
-TENANTS = ("tenant_a", "tenant_b")
+OWN_TENANTS = ("tenant_a", "tenant_b")
+SHARING_TENANTS = ("tenant_c", "tenant_d")
+"""Their schemas lack Leasehold's tables, so they find those of `public`."""
+CHARGED = "charged"
+"""The event of each charge of the gateway."""
 
 
 @dataclass(frozen=True)
@@ -32,6 +36,12 @@ class Attempt:
     """The rows that must never exist."""
 
 
+def tenants_of(shape: Shape) -> tuple[str, ...]:
+    if not shape.has_tenants:
+        return ()
+    return OWN_TENANTS if shape.tenancy == "own tables" else SHARING_TENANTS
+
+
 def callers_of(shape: Shape, framework: Framework, prefix: str) -> list[Caller]:
     count = shape.callers
     if shape.work == "other connection" and framework.has("shows_other_connections"):
@@ -39,13 +49,11 @@ def callers_of(shape: Shape, framework: Framework, prefix: str) -> list[Caller]:
         count = POOL_SIZE - 1
     callers = []
     for number in range(count):
-        tenant = TENANTS[number % 2] if shape.has_tenants else ""
+        tenant = tenants_of(shape)[number % 2] if shape.has_tenants else ""
         # Neighbours are in different tenants, and have the same order number.
         order = number // 2 if shape.has_tenants else number
         order = {"equal": 0, "mixed": order % 2}.get(shape.keys, order)
-        # A job's marker is the truth, so each tenant needs a name of its own.
-        names_tenant = "job" in shape.calls or any(habit.has_tenant_in_key for habit in shape.habits)
-        payment = f"{prefix}-{order}-{tenant}" if names_tenant and tenant else f"{prefix}-{order}"
+        payment = f"{prefix}-{order}-{tenant}" if shape.tenancy == "shared table" else f"{prefix}-{order}"
         account = f"{prefix}-{number if shape.keys == 'unrelated' else 0}"
         callers.append(Caller(number, tenant, payment, account))
     return callers
@@ -55,10 +63,21 @@ def tidy(shape: Shape) -> Shape:
     """Returns the shape of a retry: the same calls in the same tenant, without anything that goes wrong."""
     before = shape.before if shape.has_tenants else "nothing"
     retry = replace(shape, before=before, work="flushed", after="commit", habits=())
+    if not shape.has_db:
+        retry = corrected(retry)
     for habit in shape.habits:
         if habit.fits(retry):
             retry = replace(retry, habits=(*retry.habits, habit))
     return retry
+
+
+def corrected(shape: Shape) -> Shape:
+    """Returns the program after the edit that a refusal asks for: it drops its habits, and gives its work `db`."""
+    calls = tuple(kind.removeprefix("plain ") for kind in shape.calls)
+    if shape.has_db and shape.marks_before_commit:
+        # Not every framework can nest them, and the outer one has the transaction.
+        calls = calls[:-1]
+    return replace(shape, calls=calls, habits=())
 
 
 def lock_names(shape: Shape, caller: Caller) -> list[str]:
@@ -74,8 +93,10 @@ def attempt_of(shape: Shape, framework: Framework, caller: Caller, receipt: str)
     attempt = Attempt(caller, receipt)
     steps = _work(shape, attempt)
     for kind, name in reversed(list(zip(shape.calls, lock_names(shape, caller), strict=True))):
-        steps = [step(kind.removeprefix("plain "), name=name, db=not kind.startswith("plain"), body=steps)]
+        steps = [_guard(shape, kind, name, steps)]
     steps = [*_habits(shape, "before"), step("respond", body=steps), *_habits(shape, "after")]
+    if shape.gateway == "earlier call":
+        steps.insert(0, _charge(shape, caller))
     if shape.before == "finished transaction":
         steps = [step("transaction", read_only=False, body=[step("read"), step("after_commit", body=steps)])]
     else:
@@ -88,6 +109,24 @@ def attempt_of(shape: Shape, framework: Framework, caller: Caller, receipt: str)
     names = {"account": caller.account, "payment": caller.payment, "receipt": receipt, "tenant": caller.tenant}
     attempt.steps = _fill(steps, names)
     return attempt
+
+
+def _guard(shape: Shape, kind: str, name: str, body: list[Step]) -> Step:
+    match kind:
+        case "plain call" | "plain job":
+            return step(kind.replace(" ", "_"), name=name, unrelated=False, body=body)
+        case "job":
+            return step("job", name=name, db=True, period="@yearly" if shape.has_period else None, body=body)
+    return step(kind.removeprefix("plain "), name=name, db=kind != "plain lock", body=body)
+
+
+def _charge(shape: Shape, caller: Caller) -> Step:
+    charge = step("mark", name=CHARGED)
+    if shape.gateway == "plain":
+        return charge
+    do = "plain_job" if shape.gateway == "unrelated job" else "plain_call"
+    name = f"charge:{caller.payment}{caller.tenant}"
+    return step(do, name=name, unrelated=shape.gateway != "earlier call", body=[charge])
 
 
 def _habits(shape: Shape, place: str) -> list[Step]:
@@ -114,7 +153,8 @@ def _note(attempt: Attempt, place: str, notes: list[str]) -> Step:
 
 def _before(shape: Shape, attempt: Attempt) -> list[Step]:
     if shape.has_tenants:
-        return [step("tenant", name=attempt.caller.tenant)]
+        tenant = attempt.caller.tenant
+        return [step("tenant", name=f"{tenant},public" if tenant in SHARING_TENANTS else tenant)]
     if shape.before.endswith("read"):
         return [step("read")]
     if shape.before.endswith("write"):
@@ -126,7 +166,8 @@ def _before(shape: Shape, attempt: Attempt) -> list[Step]:
 def _work(shape: Shape, attempt: Attempt) -> list[Step]:
     caller = attempt.caller
     flush = shape.work != "unflushed"
-    steps = _habits(shape, "first")
+    steps = [] if shape.gateway in (None, "earlier call") else [_charge(shape, caller)]
+    steps += _habits(shape, "first")
     if shape.debits:
         steps.append(step("debit", account=caller.account, flush=flush))
     steps.append(step("book", payment=caller.payment, receipt=attempt.receipt, flush=flush))

@@ -7,10 +7,11 @@ from dataclasses import dataclass, field
 
 import programs
 import redis
+from axes.common import versioned_name
 from databases import Database, Row, table
 from frameworks import Framework
 from interpreter import Interpreter, Outcome
-from programs import Attempt, Caller
+from programs import SHARING_TENANTS, Attempt, Caller
 from shapes import Shape
 
 INVOICES = ((5, 0), (100, 1), (200, 1))
@@ -52,6 +53,8 @@ class Run:
         self.first_rows: set[Row] = set()
         for caller in self.callers:
             self.first_rows.add(Row(caller.tenant, "accounts", (caller.account, 0, 0)))
+            if shape.option("versioned row"):
+                self.first_rows.add(Row(caller.tenant, "accounts", (versioned_name(caller.account), 0, 0)))
             for number, invoice in enumerate(INVOICES):
                 values = (f"{caller.account}-{number}", caller.account, *invoice)
                 self.first_rows.add(Row(caller.tenant, "invoices", values))
@@ -76,7 +79,7 @@ class Run:
         }
         log_start = len(application.interpreter.log)
         results = list(zip(attempts, application.interpreter.run(request), strict=True))
-        sent = Round(results, application.interpreter.log[log_start:], application.database.rows(self._prefix))
+        sent = Round(results, application.interpreter.log[log_start:], self._rows())
         application.transcript.extend(f"  {attempt.caller}: {outcome}" for attempt, outcome in results)
         application.transcript.extend(f"  log: {line}" for line in sent.log)
         application.transcript.append(f"  new rows: {sorted(map(tuple, sent.rows - self.first_rows))}")
@@ -85,30 +88,34 @@ class Run:
     def reset_rows(self) -> None:
         """Gives the application's tables the rows that they have before the program."""
         database = self._application.database
-        rows = database.rows(self._prefix)
+        rows = self._rows()
         database.delete(rows - self.first_rows)
         database.insert(self.first_rows - rows)
 
     def delete_rows(self) -> None:
-        self._application.database.delete(self._application.database.rows(self._prefix))
+        self._application.database.delete(self._rows())
 
     def restore_store(self) -> None:
         """Takes the lock store back to the time before the program."""
-        self._application.store.delete(*(f"lh:{{lock:{name}}}:m:once" for _, name in self._names()))
+        store = self._application.store
+        # A digit ends the first word of each name, except for the gateway's.
+        for key in store.keys(f"lh:*[0-9]:{self._prefix}*:m:*"):
+            store.delete(key)
 
     def restore_database(self) -> None:
         """Takes the database back to the time before the program."""
         database = self._application.database
         self.reset_rows()
-        for tenant, name in self._names():
-            # Tenants may share the table of the default schema.
-            for done in {table(tenant, "leasehold_done"), "leasehold_done"}:
-                # By its whole key, because MySQL would lock the gaps of a range.
-                for (slot,) in database.sql(f"SELECT slot FROM {done} WHERE name = %s", name):
-                    database.sql(f"DELETE FROM {done} WHERE name = %s AND slot = %s", name, slot)
+        pattern = f"%{self._prefix}%"
+        for tenant in {"" if caller.tenant in SHARING_TENANTS else caller.tenant for caller in self.callers}:
+            done = table(tenant, "leasehold_done")
+            keys = database.sql(f"SELECT name, slot FROM {done} WHERE name LIKE %s OR slot LIKE %s", pattern, pattern)
+            # By its whole key, because MySQL would lock the gaps of a range.
+            for key in keys:
+                database.sql(f"DELETE FROM {done} WHERE name = %s AND slot = %s", *key)
 
-    def _names(self) -> set[tuple[str, str]]:
-        return {(caller.tenant, name) for caller in self.callers for name in programs.lock_names(self._shape, caller)}
+    def _rows(self) -> set[Row]:
+        return self._application.database.rows(self._prefix, programs.tenants_of(self._shape))
 
 
 @contextlib.contextmanager

@@ -22,12 +22,12 @@ BEFORE = (
     *("transaction", "transaction", "transaction and read", "transaction and write", "transaction and tenant"),
     *("read-only transaction", "finished transaction"),
 )
+TENANCIES = ("own tables", "own tables", "shared keys", "shared table")
+"""Tenants have their own `leasehold_done`, or they share one. Only with `shared table` do their keys name them."""
 # From the outside in. A `plain` one has no `db`.
 CALLS = (
+    *(("call",), ("job",), ("lock",)) * 2,
     ("call",),
-    ("call",),
-    ("job",),
-    ("lock",),
     ("call", "lock"),
     ("call", "plain lock"),
     ("call", "call"),
@@ -39,7 +39,12 @@ CALLS = (
     ("lock", "job"),
     ("lock", "lock"),
     ("plain lock", "call"),
+    *(("plain lock",), ("plain call",), ("plain job",)) * 2,
+    ("lock", "plain call"),
+    ("call", "plain job"),
 )
+GATEWAYS = (None, None, None, "plain", "plain", "unrelated call", "unrelated call", "unrelated job", "earlier call")
+"""How a request charges a gateway. An `earlier call` has no `db` and precedes the work, and the others begin it."""
 WORK = (
     *("flushed", "flushed", "unflushed", "unflushed", "failed savepoint", "own transaction"),
     *("swallowed error", "other connection", "exception", "commit and exception"),
@@ -51,7 +56,7 @@ AFTER = (
 POOL_SIZE = 3
 HABIT_CHANCES = (0.0, 0.3, 0.6, 0.9)
 """Each program draws one of these: the chance that it has a value for an axis of its framework."""
-STRICT_CHANCE = 0.3
+STRICT_CHANCE = 0.2
 
 
 def step(do: str, **fields: object) -> Step:
@@ -81,8 +86,6 @@ class Habit:
     """The steps after the work's booking."""
     after: Sequence[Step] = field(default=(), repr=False)
     """The steps just after the call."""
-    has_tenant_in_key: bool = field(default=False, repr=False)
-    """Whether the tenants share `leasehold_done`, so that the manual tells the application to name them in its keys."""
     only_alone: bool = field(default=False, repr=False)
     """Whether the plain twin itself breaks the rules for several callers, as by answering without a booking."""
     conflict: str | None = field(default=None, repr=False)
@@ -99,7 +102,12 @@ class Shape:
     calls: tuple[str, ...]
     work: str
     after: str
+    gateway: str | None = None
+    tenancy: str = "own tables"
+    has_period: bool = False
+    """Whether its jobs have a period instead of a key."""
     strict: bool = False
+    """Whether it runs under `strict`. A program that is drawn so runs with the default settings too."""
     habits: tuple[Habit, ...] = ()
 
     @property
@@ -117,6 +125,15 @@ class Shape:
     @property
     def has_tenants(self) -> bool:
         return "tenant" in self.before
+
+    @property
+    def has_db(self) -> bool:
+        return any(not kind.startswith("plain") for kind in self.calls)
+
+    @property
+    def marks_before_commit(self) -> bool:
+        """Whether a call or job without `db` would be done although its transaction can still roll back."""
+        return self.calls[-1] in ("plain call", "plain job")
 
     @property
     def debits(self) -> bool:
@@ -141,6 +158,19 @@ _KNOWN = (
     replace(TIDY, keys="one account", calls=("call", "lock")),
     replace(TIDY, calls=("lock",), work="swallowed error"),
     replace(TIDY, database="sqlite", isolation="serializable", before="transaction"),
+    replace(TIDY, before="transaction", calls=("plain call",), after="rollback", gateway="plain"),
+    replace(TIDY, before="tenant", calls=("job",), has_period=True),
+    replace(TIDY, before="tenant", tenancy="shared keys", gateway="plain"),
+    replace(TIDY, before="tenant", tenancy="shared keys", calls=("job",)),
+    replace(TIDY, work="exception", gateway="unrelated call"),
+    replace(
+        TIDY,
+        database="mysql",
+        isolation="repeatable read",
+        keys="one account",
+        before="transaction and read",
+        calls=("plain lock",),
+    ),
 )
 
 
@@ -179,7 +209,12 @@ def _draw_common_axes(framework: Framework, source: random.Random) -> Shape:
             calls=choose(CALLS),
             work=choose(WORK),
             after=choose(AFTER),
+            gateway=choose(GATEWAYS),
         )
+        if shape.has_tenants:
+            shape = replace(shape, tenancy=choose(TENANCIES))
+        if "job" in shape.calls and not framework.has("only_schedules_jobs"):
+            shape = replace(shape, has_period=choose((False, True)))
         if _can_express(framework, shape) and _works_without_leasehold(framework, shape):
             return shape
 
@@ -188,6 +223,9 @@ def _can_express(framework: Framework, shape: Shape) -> bool:
     """Returns whether the framework and the database have all that the shape needs."""
     is_postgres = shape.database == "postgres"
     is_inside_work = len(shape.calls) > 1 and shape.calls[0] != "plain lock"
+    has_job = "job" in shape.calls or shape.calls == ("plain job",)
+    has_equal_keys = shape.has_tenants and shape.tenancy != "shared table"
+    asks_row_of_job = "job" in shape.calls and (has_equal_keys or shape.after == "database restored")
     needs = [
         (True, shape.database in framework.databases),
         (True, all(framework.name in habit.frameworks for habit in shape.habits)),
@@ -198,11 +236,20 @@ def _can_express(framework: Framework, shape: Shape) -> bool:
         (shape.after == "changed search path", is_postgres),
         (shape.after in ("rollback", "changed search path", "callback"), shape.has_transaction),
         (shape.work == "commit and exception", framework.has("sends_commit")),
-        ("job" in shape.calls and "transaction" in shape.before, not framework.has("only_schedules_jobs")),
+        (shape.has_period or asks_row_of_job, not framework.has("only_schedules_jobs")),
+        (has_job and "transaction" in shape.before, not framework.has("only_schedules_jobs")),
         ("job" in shape.calls[1:], not framework.has("only_schedules_jobs")),
+        (not shape.has_db, _writes_in_own_transaction(shape)),
+        (shape.gateway == "earlier call", shape.before in ("nothing", "read", "finished transaction")),
         (is_inside_work and shape.calls[-1] in ("call", "job"), not framework.has("joins_only_locks")),
     ]
     return all(is_there for is_needed, is_there in needs if is_needed)
+
+
+def _writes_in_own_transaction(shape: Shape) -> bool:
+    """Work without `db` needs its caller's transaction, and leaves that intact."""
+    can_write = shape.has_transaction and shape.before != "read-only transaction"
+    return can_write and shape.work in ("flushed", "unflushed", "failed savepoint", "exception")
 
 
 def _works_without_leasehold(framework: Framework, shape: Shape) -> bool:

@@ -32,6 +32,8 @@ ERRORS = {
     "LH0012": "timed out",
     "LH0031": "lost",
     "LH0062": "refused",
+    "LH0542": "needs db",
+    "LH0571": "needs tx",
     "planned failure": "failed",
     "UnexpectedRollbackException": "rolled back",
     "IllegalStateException": "illegal",
@@ -103,7 +105,7 @@ def with_prefix(steps: list[Step], prefix: str) -> list[Step]:
     """Gives a program its own locks and keys."""
     steps = copy.deepcopy(steps)
     for step in walk(steps):
-        if step["do"] in ("call", "job", "lock", "probe"):
+        if step["do"] in ("call", "job", "plain_call", "plain_job", "lock", "probe"):
             step["name"] = prefix + step["name"]
         if step["do"] == "take":
             step["names"] = [prefix + name for name in step["names"]]

@@ -1,16 +1,20 @@
-"""The oracle for one caller: a program gives the same result with `db` as with a plain transaction."""
+"""The oracle for one caller: a program gives the result of its twin with a plain transaction, or is refused."""
 
 from dataclasses import dataclass, field, replace
 
 import differences
+import effects
 import programs
-from differences import Difference, Part
+from axes.common import NEIGHBOUR_FAILED, NEIGHBOUR_NOTE, NEIGHBOUR_SUCCEEDED, versioned_name
+from databases import Row
+from differences import RESULT_UNAVAILABLE, Part
 from interpreter import Outcome, kind_of
 from runs import Application, Round, Run, new_run
 from shapes import Shape
 
 _ONE_CALLER = slice(1, 2)
 """The second caller, whose tenant is not the first of a list."""
+_NOTES_OUTSIDE_WORK = ("-before", "-own", "-elsewhere", NEIGHBOUR_NOTE)
 
 
 @dataclass
@@ -20,20 +24,24 @@ class Alone:
     error: str | None
     fails_late: bool
     """Whether it fails although its work has committed."""
-    repeat_error: str | None = None
+    is_refused: bool
     warnings: set[str] = field(default_factory=set)
-    """The codes of the mistakes that the program has logged, or that excuse one of its differences."""
+    """The warnings that the program has logged or that excuse a difference, if `strict` can prevent them."""
 
 
 def check(application: Application, shape: Shape) -> Alone:
-    """Raises an `AssertionError` if the two runs differ in a way that is not listed and reported."""
-    with new_run(application, shape, _ONE_CALLER) as run:
-        alone = _Comparison(application, shape, run).check()
-    if alone.warnings and not shape.strict:
+    """Returns what the program does with the default settings. An unlisted difference is an `AssertionError`."""
+    alone = _compare(application, replace(shape, strict=False))
+    if shape.strict or alone.warnings:
         # A warning comes only once, so it may belong to an earlier program. An error under `strict` cannot.
-        error = check(application, replace(shape, strict=True)).error
-        assert error, f"strict lets a program with {sorted(alone.warnings)} succeed"
+        error = _compare(application, replace(shape, strict=True)).error
+        assert error or not alone.warnings, f"strict lets a program with {sorted(alone.warnings)} succeed"
     return alone
+
+
+def _compare(application: Application, shape: Shape) -> Alone:
+    with new_run(application, shape, _ONE_CALLER) as run:
+        return _Comparison(application, shape, run).check()
 
 
 class _Comparison:
@@ -45,59 +53,102 @@ class _Comparison:
 
     def check(self) -> Alone:
         plain = self._run.send(self._shape, self._run.callers, 1, plain=True)
+        plain_charges = self._charges_with_retry(plain, plain=True)
         self._run.reset_rows()
-        ours = self._run.send(self._shape, self._run.callers, 1)
+        ours = self._send(self._shape, 1)
         outcome = _outcome_of(ours)
-        fails_late = bool(outcome.error and ours.bookings)
-        alone = Alone(outcome.error, fails_late, warnings=_preventable(self._listed, ours.log))
-        check_warnings(self._shape, self._listed, ours)
-        if differences.refusal_in(outcome.error, self._listed):
+        alone = Alone(
+            outcome.error,
+            fails_late=bool(outcome.error and ours.bookings),
+            is_refused=self._listed.is_stopped_by(outcome.error),
+            warnings=self._listed.preventable_in(ours.log),
+        )
+        assert outcome.error or not (self._shape.strict and alone.warnings), f"strict only logs {alone.warnings}"
+        if alone.is_refused:
             self._check_rollback(ours)
-            return alone
-        has_caught_refusal = any(differences.refusal_in(event, self._listed) for event in outcome.events)
-        for part, (expected, found) in _parts(plain, ours).items():
-            if found != expected and not (part == "events" and has_caught_refusal):
-                complaint = f"the {part} with a plain transaction: {expected}; with db: {found}"
-                self._excuse(part, ours, alone, complaint)
-        assert outcome.error or outcome.receipt or not _outcome_of(plain).receipt, "the result has lost its receipt"
+        else:
+            self._check_parts(plain, ours, alone)
+        self._check_retry(ours, plain_charges, alone)
         # A job is skipped the second time, and so is a call inside it.
         is_replayed = "call" in self._shape.calls and self._shape.calls[0] != "job"
         if is_replayed and ours.bookings and not outcome.error:
             self._check_repeat(ours, alone)
         return alone
 
+    def _send(self, shape: Shape, number: int) -> Round:
+        sent = self._run.send(shape, self._run.callers, number)
+        self._listed.check_log(sent.log)
+        effects.check_charges(self._listed, sent)
+        effects.check_neighbours(sent)
+        return sent
+
+    def _check_parts(self, plain: Round, ours: Round, alone: Alone) -> None:
+        expected = _outcome_of(plain)
+        found = _outcome_of(ours)
+        plain_rows = plain.rows
+        if effects.is_neighbour_refused(found):
+            plain_rows = {row for row in plain_rows if not row.values[0].endswith(NEIGHBOUR_NOTE)}
+        parts: dict[Part, tuple[object, object]] = {
+            "error": (kind_of(expected.error), kind_of(found.error)),
+            # Each has the rows that the other run lacks.
+            "rows": (sorted(plain_rows - ours.rows), sorted(ours.rows - plain_rows)),
+        }
+        if found.response != differences.json_form(self._shape, expected.response):
+            parts["value"] = (expected.response, found.response)
+        if not any(map(self._listed.is_stopped_by, _own_events(found))):
+            parts["events"] = (_kinds_of_events(expected), _kinds_of_events(found))
+        for part, (with_plain, with_ours) in parts.items():
+            if with_ours != with_plain:
+                complaint = f"the {part} with a plain transaction: {with_plain}; with Leasehold: {with_ours}"
+                self._excuse(part, ours, alone, complaint)
+
     def _check_rollback(self, refused: Round) -> None:
-        """The caller's own notes may stay, but nothing of the work."""
-        changes = {row for row in refused.rows ^ self._run.first_rows if row.table != "notes"}
+        changes = [row for row in refused.rows ^ self._run.first_rows if not self._is_outside_work(row)]
         assert not changes, f"refused work has committed {sorted(changes)}"
 
+    def _is_outside_work(self, row: Row) -> bool:
+        if row.table == "notes":
+            return bool(row.values[0].endswith(_NOTES_OUTSIDE_WORK))
+        name = versioned_name(self._run.callers[0].account)
+        return self._shape.option("versioned row") == "of a rival" and row.values in ((name, 0, 0), (name, -1, 1))
+
+    def _charges_with_retry(self, first: Round, *, plain: bool) -> int:
+        """Counts the gateway's charges for a client that sends its request again after an error."""
+        outcomes = [_outcome_of(first)]
+        if self._shape.gateway and outcomes[0].error:
+            retry = (
+                self._run.send(self._shape, self._run.callers, 2, plain=True) if plain else self._send(self._shape, 2)
+            )
+            outcomes.append(_outcome_of(retry))
+        return sum(map(effects.charges_of, outcomes))
+
+    def _check_retry(self, first: Round, plain_charges: int, alone: Alone) -> None:
+        # A refusal in the middle of the work counts as a database error there, after which the twin is retried too.
+        limit = 2 if alone.is_refused else plain_charges
+        if self._shape.gateway != "plain":
+            limit = min(limit, 1)
+        charges = self._charges_with_retry(first, plain=False)
+        assert charges <= limit, f"the gateway is charged {charges} times, instead of {limit}"
+
     def _check_repeat(self, first: Round, alone: Alone) -> None:
-        repeat = self._run.send(programs.tidy(self._shape), self._run.callers, 2)
-        assert repeat.bookings == first.bookings, "a repeat has booked"
+        repeat = self._send(programs.tidy(self._shape), 2)
         outcome = _outcome_of(repeat)
-        alone.repeat_error = outcome.error
-        if outcome.error or outcome.response != _outcome_of(first).response:
-            self._excuse("repeat", first, alone, f"a repeat gets another answer: {outcome.error or outcome.response}")
+        assert repeat.bookings == first.bookings, "a repeat has booked"
+        assert not effects.charges_of(outcome), "a repeat has charged"
+        if outcome.error:
+            assert RESULT_UNAVAILABLE in outcome.error, f"a repeat fails: {outcome.error}"
+            self._excuse("repeat", first, alone, "a repeat gets no result")
+            return
+        response = _outcome_of(first).response
+        is_same = outcome.response in (response, differences.json_form(self._shape, response))
+        assert is_same, f"a repeat gets another value: {outcome.response}"
 
     def _excuse(self, part: Part, ours: Round, alone: Alone, complaint: str) -> None:
         log = ours.log if self._shape.strict else self._application.interpreter.log
-        excuse = differences.excuse_for(part, self._listed, log)
+        excuse = self._listed.excuse_for(part, log)
         assert excuse, complaint
-        if excuse.code and not excuse.is_after_commit:
+        if not excuse.is_after_commit:
             alone.warnings.add(excuse.code)
-
-
-def check_warnings(shape: Shape, listed: list[Difference], sent: Round) -> None:
-    """Harmless code gets no warning, and under `strict` no program with a warning succeeds."""
-    unlisted = differences.mistakes_in(sent.log) - {difference.code for difference in listed}
-    assert not unlisted, f"harmless code gets the warning {sorted(unlisted)}"
-    if shape.strict and (logged := _preventable(listed, sent.log)):
-        assert any(outcome.error for _, outcome in sent.results), f"strict only logs {sorted(logged)}"
-
-
-def _preventable(listed: list[Difference], log: list[str]) -> set[str]:
-    """Returns the logged mistakes that `strict` must turn into errors."""
-    return differences.mistakes_in(log) - {difference.code for difference in listed if difference.is_after_commit}
 
 
 def _outcome_of(sent: Round) -> Outcome:
@@ -105,17 +156,10 @@ def _outcome_of(sent: Round) -> Outcome:
     return outcome
 
 
-def _parts(plain: Round, ours: Round) -> dict[Part, tuple[object, object]]:
-    """Returns each part of the two results. Of the rows, it has those that the other run lacks."""
-    expected = _outcome_of(plain)
-    found = _outcome_of(ours)
-    return {
-        "error": (kind_of(expected.error), kind_of(found.error)),
-        "rows": (sorted(plain.rows - ours.rows), sorted(ours.rows - plain.rows)),
-        "value": (expected.response, found.response),
-        "events": (_events_of(expected), _events_of(found)),
-    }
+def _own_events(outcome: Outcome) -> list[str]:
+    return [event for event in outcome.events if not event.startswith((NEIGHBOUR_SUCCEEDED, NEIGHBOUR_FAILED))]
 
 
-def _events_of(outcome: Outcome) -> list[str | None]:
-    return [kind_of(event.removeprefix("error ")) if event.startswith("error ") else event for event in outcome.events]
+def _kinds_of_events(outcome: Outcome) -> list[str | None]:
+    events = _own_events(outcome)
+    return [kind_of(event.removeprefix("error ")) if event.startswith("error ") else event for event in events]

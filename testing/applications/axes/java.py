@@ -28,8 +28,9 @@
 
 from collections.abc import Callable
 
-from frameworks import Framework
 from shapes import Habit, Shape, Step, sample, step
+
+from axes import common
 
 JPA = ("spring-jpa",)
 MYBATIS = ("spring-mybatis",)
@@ -41,8 +42,7 @@ ALL = (*SPRING, *JDBC)
 ATTRIBUTES_THAT_CANNOT_WRITE = ("SUPPORTS", "NOT_SUPPORTED", "NEVER", "readOnly")
 _ATTRIBUTES_THAT_COMMIT_FAILURES = ("noRollbackFor", "noRollbackForClassName")
 _CHECKED_EXCEPTIONS = ("checked", "SQLException")
-RESULTS_THAT_JSON_CHANGES = ("Map", "Object", "ignored field")
-UNSTORABLE_RESULTS = ("interface",)
+UNSTORABLE_RESULTS = ("interface", "Object", "ignored field")
 
 
 def would_commit_failure(shape: Shape) -> bool:
@@ -56,8 +56,8 @@ def reads_filtered_collection(shape: Shape) -> bool:
     return is_read and shape.option("earlier read") in ("filtered collection", "filtered join fetch")
 
 
-def writes_earlier_entity_under_plain_lock(shape: Shape, framework: Framework) -> bool:
-    has_entity = framework.name in JPA and shape.option("earlier read") is not None and _keeps_entities(shape)
+def writes_earlier_entity_under_plain_lock(shape: Shape) -> bool:
+    has_entity = shape.option("earlier read") is not None and _keeps_entities(shape)
     return has_entity and shape.calls[-1] == "plain lock"
 
 
@@ -77,6 +77,11 @@ def _chooses_tenant_late(shape: Shape) -> bool:
     """A statement before or after the work would miss the tenant."""
     is_bare = shape.before == "tenant" and shape.after != "statement" and shape.work != "other connection"
     return is_bare and shape.option("pool") != "without auto-commit"
+
+
+def _sets_schema(shape: Shape) -> bool:
+    """JDBC's `setSchema` takes one schema, which must have Leasehold's tables."""
+    return _chooses_tenant_late(shape) and shape.tenancy == "own tables"
 
 
 def _routes_late(shape: Shape) -> bool:
@@ -158,15 +163,15 @@ HABITS = [
     ),
     Habit("tenant", "aspect routes", ANNOTATED, fits=_routes_late),
     Habit("tenant", "ordered aspect routes", ANNOTATED, fits=_chooses_tenant_late),
-    Habit("tenant", "aspect sets schema", ANNOTATED, fits=_chooses_tenant_late),
+    Habit("tenant", "aspect sets schema", ANNOTATED, fits=_sets_schema),
     Habit(
         "tenant",
         "aspect restores schema",
         ANNOTATED,
-        fits=lambda shape: _chooses_tenant_late(shape) and shape.work != "unflushed",
+        fits=lambda shape: _sets_schema(shape) and shape.work != "unflushed",
     ),
     Habit("tenant", "work routes", SPRING, fits=_routes_in_work, first=[step("route")], only_alone=True),
-    Habit("tenant", "work sets schema", ALL, fits=_chooses_tenant_late, first=[_SET_SCHEMA], only_alone=True),
+    Habit("tenant", "work sets schema", ALL, fits=_sets_schema, first=[_SET_SCHEMA], only_alone=True),
     _transactional("REQUIRES_NEW", _can_be_separate),
     _transactional("NESTED"),
     _transactional("MANDATORY", lambda shape: shape.has_transaction),
@@ -206,6 +211,8 @@ HABITS = [
         before=[step("remove_invoice", account="{account}")],
         only_alone=True,
     ),
+    *common.versioned_rows(tuple(name for name in ALL if name not in JPA), _can_read_before),
+    *common.versioned_rows(JPA, _keeps_entities),
     Habit("invoices", "read by the work", JPA, first=[step("show_invoices", account="{account}")]),
     Habit("statements", "batch", JDBC, last=[step("batch", names=["{receipt}-a", "{receipt}-b"])]),
     Habit("statements", "auto-commit disabled again", JDBC, first=[step("disable_auto_commit")]),
@@ -248,12 +255,12 @@ HABITS = [
         last=[step("execute", statement=statement) for statement in _DEFERRED_VIOLATION],
     ),
     *(
-        Habit("exception", kind, ALL, fits=lambda shape: shape.work == "exception")
+        Habit("exception", kind, ALL, fits=lambda shape: shape.work == "exception" and shape.has_db)
         for kind in (*_CHECKED_EXCEPTIONS, "Error")
     ),
     *(
         Habit("result", form, ANNOTATED)
-        for form in ("record", "Optional", "List", *RESULTS_THAT_JSON_CHANGES, *UNSTORABLE_RESULTS, "large text")
+        for form in ("record", "Optional", "List", "Map with a Long", *UNSTORABLE_RESULTS, "large text")
     ),
     Habit("transaction", "seen by the work", SPRING, first=[step("show_transaction")]),
     Habit(
@@ -284,4 +291,5 @@ SAMPLES = [
     sample(HABITS, _GUIDE | {"view": "open"} | _LOOKS_UP, **_DEPOSIT),
     sample(HABITS, _GUIDE | _LOOKS_UP, **_DEPOSIT, before="transaction"),
     sample(HABITS, {"transactional": "noRollbackFor"}, work="exception"),
+    sample(HABITS, {"result": "Object"}),
 ]

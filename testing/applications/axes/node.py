@@ -7,7 +7,7 @@
 | `tenant` | Who sets the `search_path`. Without the axis, each tenant has a pool. |
 | `extension` | An extension, plugin or subscriber of the ORM; `extensions.cjs` has them. |
 | `inner lock` | A lock gets the pool or adapter as its `db`, instead of `tx`. |
-| `limiter` | Another request shares a `p-limit` with the work, which starts it in the work's context. |
+| `limiter` | What another request runs, which shares a `p-limit` with the work. |
 | `earlier read`, `global read` | The global client reads, before or inside the work. |
 | `row lock` | The debit's read has this suffix. |
 | `queries` | How the work sends further statements. |
@@ -27,10 +27,11 @@
 | `roll_back` | calls `tx.rollback()` |
 | `after_commit_hook` | records the end of the transaction with the ORM's own hook |
 | `break_at_commit` | violates a deferred constraint |
-| `with_neighbour`, `use_limiter` | runs `body` beside another request, whose `steps` wait for the work's limiter |
 """
 
 from shapes import Habit, Shape, Step, sample, step
+
+from axes import common
 
 DRIVERS = ("pg", "mysql2")
 ORMS = ("prisma", "drizzle", "knex", "typeorm", "kysely", "sequelize")
@@ -42,9 +43,7 @@ _USE_SEARCH_PATH = tuple(name for name in ORMS if name != "prisma")
 # The plain transactions of the others drop a query that the work has not awaited.
 _SEND_UNAWAITED = tuple(name for name in ALL if name not in ("prisma", "sequelize"))
 
-INSTANCES = ("instance", "Map", "Buffer")
-RESULTS_THAT_JSON_CHANGES = ("absent field", "Date", *INSTANCES)
-UNSTORABLE_RESULTS = ("bigint",)
+UNSTORABLE_RESULTS = ("bigint", "instance", "instance that hides a field", "Map", "Set")
 IDLE_ERROR = "idle for longer than max_idle"
 _EXCEPTIONS = ("string", "plain object", "frozen", "AbortError", "with a code")
 
@@ -77,6 +76,12 @@ def _can_escape(shape: Shape) -> bool:
     return _is_postgres(shape) and shape.work not in ("swallowed error", "commit and exception")
 
 
+def _can_undo_note(shape: Shape) -> bool:
+    """InnoDB locks the gap of an undone note, so the work would wait for its own note on another connection."""
+    locks_gaps = not _is_postgres(shape) and shape.isolation in ("repeatable read", "serializable")
+    return not (locks_gaps and shape.work == "other connection")
+
+
 def _note(suffix: str) -> Step:
     return step("note", name=f"{{receipt}}-{suffix}")
 
@@ -102,14 +107,8 @@ HABITS = [
     Habit("extension", "subscriber after an insert", ("typeorm",)),
     Habit("extension", "subscriber before the commit", ("typeorm",)),
     Habit("inner lock", "inferred", ALL, fits=_has_inner_lock),
-    Habit(
-        "limiter",
-        "shared",
-        ("pg", "mysql2", *_PASS_TX),
-        fits=lambda shape: shape.option("tenant") is None and not shape.has_tenants,
-        around=step("with_neighbour", steps=[step("lock", name="{receipt}-other", db=True, body=[_note("other")])]),
-        first=[step("use_limiter")],
-    ),
+    *common.shared_limiters((*DRIVERS, *_PASS_TX), lambda shape: not shape.has_tenants, only_alone=False),
+    *common.versioned_rows(ALL, lambda shape: shape.option("tenant") is None),
     Habit(
         "earlier read",
         "of the changed row",
@@ -150,12 +149,14 @@ HABITS = [
         "queries",
         "nested twice",
         ORMS,
+        fits=_can_undo_note,
         last=[step("savepoint", body=[_note("a"), step("savepoint", body=[_note("b"), step("fail")]), _note("c")])],
     ),
     Habit(
         "queries",
         "failed inner lock",
         ALL,
+        fits=_can_undo_note,
         last=[step("catch", body=[step("lock", name="{receipt}-inner", db=True, body=[_note("a"), step("fail")])])],
     ),
     Habit("ending", "rollback", ("drizzle", "knex"), fits=_returns, last=[step("roll_back")]),
@@ -168,7 +169,8 @@ HABITS = [
         last=[step("break_at_commit")],
     ),
     *(Habit("exception", kind, ALL, fits=lambda shape: shape.work == "exception") for kind in _EXCEPTIONS),
-    *map(_result, ("object", "array", "large text", *RESULTS_THAT_JSON_CHANGES, *UNSTORABLE_RESULTS)),
+    *map(_result, ("object", "array", "large text", "absent field", "Date", "Buffer", "toJSON")),
+    *map(_result, UNSTORABLE_RESULTS),
     _result("inserted row", ("prisma",)),
     Habit("context", "of the request", ALL, first=_CHECK_CONTEXT, last=_CHECK_CONTEXT, after=_CHECK_CONTEXT),
     Habit(
@@ -186,8 +188,9 @@ SAMPLES = [
     sample(HABITS, {}, work="exception"),
     sample(HABITS, {"ambient": "AsyncLocalStorage"}, calls=("call", "lock"), work="exception"),
     sample(HABITS, {"queries": "unawaited models"}),
-    sample(HABITS, {"limiter": "shared"}, work="exception"),
+    sample(HABITS, {"limiter": "lock"}, work="exception"),
     sample(HABITS, {"extension": "batch around each query"}, work="exception"),
     sample(HABITS, {"result": "bigint"}),
+    sample(HABITS, {"result": "instance that hides a field"}),
     sample(HABITS, {"global read": "with a full pool"}, work="unflushed"),
 ]

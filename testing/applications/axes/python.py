@@ -21,6 +21,8 @@ from collections.abc import Callable, Sequence
 
 from shapes import Habit, Shape, sample, step
 
+from axes import common
+
 DJANGO = ("django",)
 BLOCKING_SQLALCHEMY = ("sqlalchemy", "sqlalchemy-2.1")
 ASYNC_SQLALCHEMY = ("sqlalchemy-asyncio", "sqlalchemy-2.1-asyncio")
@@ -31,13 +33,19 @@ BLOCKING = (*DJANGO, *BLOCKING_SQLALCHEMY, "dbapi")
 ASYNC = (*ASYNC_SQLALCHEMY, "psycopg-asyncio", "asyncpg")
 ALL = (*BLOCKING, *ASYNC)
 
-UNSTORABLE_RESULTS = ("undeclared Pydantic model", "undeclared Decimal", "undeclared entity", "JsonResponse")
+_HIDING_RESULTS = ("model with a SecretStr", "model with an excluded field", "undeclared SecretStr")
+_UNDECLARED_RESULTS = ("undeclared Pydantic model", "undeclared Decimal", "undeclared set")
+UNSTORABLE_RESULTS = (*_HIDING_RESULTS, *_UNDECLARED_RESULTS, "undeclared entity", "JsonResponse")
 _COLLECTIONS = (
     *("lazy collection", "selectinload", "joinedload", "subqueryload", "load_only in a collection"),
     *("selectinload with a filter", "joinedload with a filter", "contains_eager", "with_loader_criteria"),
 )
 _DUPLICATE = step("duplicate", account="{account}")
 _LOOK_UP = step("look_up", account="{account}")
+
+
+def has_object_before_plain_lock(shape: Shape) -> bool:
+    return shape.option("earlier read") is not None and shape.calls[-1] == "plain lock"
 
 
 def _on(*databases: str) -> Callable[[Shape], bool]:
@@ -50,6 +58,11 @@ def _can_read_first(shape: Shape) -> bool:
         return False
     # SQLite cannot turn a reader into a writer while another writes. MySQL's serializable reads lock their rows.
     return shape.isolation != "serializable" or shape.database == "postgres"
+
+
+def _can_commit_read(shape: Shape) -> bool:
+    """A driver's application commits its read before the call, which must not end another open transaction."""
+    return _can_read_first(shape) and shape.before not in ("read", "write") and shape.option("context") != "pipeline"
 
 
 def _can_lock_row_first(shape: Shape) -> bool:
@@ -102,6 +115,11 @@ def _can_use_pipeline(shape: Shape) -> bool:
     return is_psycopg and shape.before == "nothing" and shape.work in ("flushed", "exception", "own transaction")
 
 
+def _can_undo_neighbour(shape: Shape) -> bool:
+    """A neighbour that has joined the work shows in a rollback. SQLite would keep it waiting until then."""
+    return shape.database != "sqlite" and (shape.work == "exception" or shape.after == "rollback")
+
+
 def _is_one_plain_call(shape: Shape) -> bool:
     return len(shape.calls) == 1 and not shape.has_transaction and shape.work in ("flushed", "unflushed")
 
@@ -132,7 +150,8 @@ _CONNECTIONS = [
     Habit("binding", "get_bind", SQLALCHEMY),
     Habit("binding", "scoped_session", SQLALCHEMY),
     Habit("tenant", "after_begin", SQLALCHEMY, lambda shape: shape.has_tenants),
-    Habit("tenant", "schema_translate_map", SQLALCHEMY, lambda shape: shape.has_tenants, has_tenant_in_key=True),
+    # It does not apply to Leasehold's tables, so the tenants share those.
+    Habit("tenant", "schema_translate_map", SQLALCHEMY, lambda shape: shape.tenancy != "own tables"),
 ]
 
 _TRANSACTIONS = [
@@ -267,7 +286,7 @@ _CONTEXTS = [
 
 _ENDINGS = [
     *map(_result, ("dict", "tuple", "dataclass", "Pydantic model", "large text")),
-    *map(_result, ("undeclared Pydantic model", "undeclared Decimal")),
+    *map(_result, (*_UNDECLARED_RESULTS, *_HIDING_RESULTS)),
     _entity("entity for a model", ORMS, _can_read_entity_afterwards),
     _entity("entity for a codec", ORMS, _can_read_entity_afterwards),
     _entity("mapped dataclass", SQLALCHEMY, lambda shape: shape.calls[0] == "call"),
@@ -302,7 +321,14 @@ _ENDINGS = [
     ),
 ]
 
-HABITS = [*_CONNECTIONS, *_TRANSACTIONS, *_LISTENERS, *_READS, *_CONTEXTS, *_ENDINGS]
+_COMMON = [
+    *common.versioned_rows(ORMS, _can_read_first),
+    *common.versioned_rows((*PSYCOPG, "asyncpg"), _can_commit_read),
+    # The neighbour needs a second connection of the pool.
+    *common.shared_limiters(ALL, _can_undo_neighbour, only_alone=True),
+]
+
+HABITS = [*_CONNECTIONS, *_TRANSACTIONS, *_LISTENERS, *_READS, *_CONTEXTS, *_ENDINGS, *_COMMON]
 
 _DEPOSIT = {"calls": ("call", "lock"), "keys": "one account"}
 SAMPLES = [
@@ -320,4 +346,7 @@ SAMPLES = [
     sample(HABITS, {"result": "mapped dataclass"}),
     sample(HABITS, {"result": "SQLModel table"}),
     sample(HABITS, {"result": "undeclared Decimal"}),
+    sample(HABITS, {"result": "model with a SecretStr"}),
+    sample(HABITS, {"versioned row": "of a rival"}, calls=("lock",)),
+    sample(HABITS, {"limiter": "lock"}, work="exception"),
 ]

@@ -11,6 +11,8 @@
 
 from shapes import Habit, Shape, sample, step
 
+from axes import common
+
 RUST = ("rust",)
 UNSTORABLE_RESULTS = ("not_a_number", "pairs_as_keys", "large_text")
 
@@ -43,6 +45,7 @@ HABITS = [
         )
         for ending in ("committed", "dropped")
     ),
+    *common.versioned_rows(RUST, _has_server),
 ]
 
 SAMPLES = [

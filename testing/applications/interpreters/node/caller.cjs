@@ -125,12 +125,27 @@ class Caller {
     return this.client.idempotent(name, { ...this.#withDb(outer), wait: WAIT }).run((_, tx) => this.#work(body, tx));
   }
 
-  async job({ name, body }, outer) {
+  async job({ name, period, body }, outer) {
     if (this.request.plain) {
       return await this.#plain(body, outer);
     }
-    const job = this.client.job(name, { ...this.#withDb(outer), key: "k" });
+    const job = this.client.job(name, { ...this.#withDb(outer), ...(period ? { period } : { key: "k" }) });
     return (await job.run((_, tx) => this.#work(body, tx))).value;
+  }
+
+  plain_call(step, outer) {
+    return this.#withoutDb(step, outer, (options) => this.client.idempotent(step.name, options));
+  }
+
+  plain_job(step, outer) {
+    return this.#withoutDb(step, outer, (options) => this.client.job(step.name, { ...options, key: "k" }));
+  }
+
+  async #withoutDb({ unrelated, body }, outer, guardOf) {
+    const work = async () => {
+      await this.run(body, outer);
+    };
+    await (this.request.plain ? work() : guardOf({ ttl: TTL, wait: WAIT, ...(unrelated && { db: false }) }).run(work));
   }
 
   lock({ name, db, body }, outer) {
@@ -207,10 +222,11 @@ class Caller {
     const { form, body } = step;
     const ttl = `${step.ttl}ms`;
     const wait = step.wait === null ? undefined : `${step.wait}ms`;
-    const options = form === "db" ? { ttl, db: this.library.db() } : { ttl };
+    const db = { db: outer ?? this.library.db(), pool: this.library.db(), unrelated: false }[form];
+    const options = db === undefined ? { ttl } : { ttl, db };
     const lock = lockOf(step.reentrant ? this.scope : this.client, step, options);
     if (form !== "acquire") {
-      return await lock.run({ wait }, (_, tx) => this.run(body, form === "db" ? tx : outer));
+      return await lock.run({ wait }, (_, tx) => this.run(body, db ? tx : outer));
     }
     const lease = await lock.acquire({ wait });
     try {
@@ -218,6 +234,10 @@ class Caller {
     } finally {
       await lease.release();
     }
+  }
+
+  in_scope({ body }, tx) {
+    return this.scope.run(() => this.run(body, tx));
   }
 
   async catch({ body }, tx) {
@@ -234,7 +254,7 @@ class Caller {
   }
 
   async probe({ name }) {
-    const lease = await this.prober.lock(name).tryAcquire();
+    const lease = await this.prober.lock(name, { db: false }).tryAcquire();
     this.events.push(lease ? "free" : "held");
     await lease?.release();
   }

@@ -1,4 +1,4 @@
-// The steps of the habits in axes/node.py, which describes each.
+// The steps of the habits in axes/node.py and axes/common.py, which describe each.
 
 "use strict";
 
@@ -6,6 +6,7 @@ const { AsyncLocalStorage } = require("node:async_hooks");
 const { setImmediate } = require("node:timers/promises");
 
 const { Caller } = require("./caller.cjs");
+const { libraryOf } = require("./libraries.cjs");
 const { FRAMEWORK, fromPackage } = require("./modules.cjs");
 const { PRISMA_LIMITS } = require("./transactions.cjs");
 const { RESULTS, describeError } = require("./values.cjs");
@@ -26,6 +27,7 @@ class HabitCaller extends Caller {
   #limit = pLimit(1);
   #startNeighbour;
   #neighbour;
+  #versioned;
 
   async serve(steps) {
     try {
@@ -98,11 +100,29 @@ class HabitCaller extends Caller {
     await this.sql(tx, "INSERT INTO pairs VALUES (1), (1)");
   }
 
+  async load_versioned({ account }) {
+    [this.#versioned] = await this.sql(undefined, `SELECT balance, version FROM accounts WHERE name = '${account}'`);
+  }
+
+  async store_versioned({ account }, tx) {
+    const { balance, version } = this.#versioned;
+    const [current] = await this.sql(tx, `SELECT version FROM accounts WHERE name = '${account}' FOR UPDATE`);
+    if (current.version !== version) {
+      throw new Error("stale version");
+    }
+    await this.sql(tx, `UPDATE accounts SET balance = ${balance - 1}, version = version + 1 WHERE name = '${account}'`);
+  }
+
+  async rival({ statement }) {
+    const library = await libraryOf(this.request, "public", "elsewhere");
+    await library.sql(library.orm, statement);
+  }
+
   /** The neighbour's request begins here, outside the work. It goes on once the work has filled the limiter. */
   async with_neighbour({ steps, body }, tx) {
-    const neighbour = new Caller(this.request, this, this.library);
+    const serve = () => Object.assign(new Caller(this.request, this, this.library), { events: this.events }).run(steps);
     const isFull = new Promise((resolve) => (this.#startNeighbour = resolve));
-    this.#neighbour = isFull.then(() => this.#limit(() => neighbour.run(steps, undefined)));
+    this.#neighbour = isFull.then(() => this.#limit(serve));
     await this.run(body, tx);
   }
 
@@ -111,8 +131,7 @@ class HabitCaller extends Caller {
       this.#startNeighbour();
       await setImmediate();
     });
-    // A reply has one error, so the neighbour's failure becomes that of this request.
-    await this.#neighbour;
+    await this.#neighbour.catch((error) => this.events.push(`the neighbour has failed: ${describeError(error)}`));
   }
 }
 

@@ -17,7 +17,7 @@ function settingsOf({ dialect, host, port, user, password, database }, { isolati
   const login = { host, port, user, password, database };
   if (dialect === "postgres") {
     const options = `-c search_path=${tenant} -c default_transaction_isolation=${isolation.replace(" ", "\\ ")}`;
-    return { dialect, login: { ...login, options }, size, schema: tenant };
+    return { dialect, login: { ...login, options }, size, schema: tenant.split(",")[0] };
   }
   const setUp = `SET SESSION TRANSACTION ISOLATION LEVEL ${isolation}`;
   return { dialect, login: { ...login, allowPublicKeyRetrieval: true }, size, setUp };

@@ -8,6 +8,24 @@ class Receipt {
   }
 }
 
+/** A response shows only some of its fields, as with `@Exclude()` of class-transformer. */
+class User {
+  static hidden = ["passwordHash"];
+
+  constructor(id) {
+    this.id = id;
+    this.passwordHash = "opal";
+  }
+}
+
+class Money {
+  cents = 5;
+
+  toJSON() {
+    return (this.cents / 100).toFixed(2);
+  }
+}
+
 class PlannedFailure extends Error {
   name = "PlannedFailure";
 
@@ -25,6 +43,9 @@ const RESULTS = {
   bigint: (id) => ({ id, cents: 5n }),
   instance: (id) => new Receipt(id),
   Map: (id) => ({ id, lines: new Map([["a", 5]]) }),
+  Set: (id) => ({ id, roles: new Set(["admin"]) }),
+  "instance that hides a field": (id) => ({ user: new User(id) }),
+  toJSON: (id) => ({ id, total: new Money() }),
   Buffer: (id) => ({ id, signature: Buffer.from("a") }),
   "large text": (id) => ({ id, document: "a".repeat(70_000) }),
 };
@@ -49,8 +70,9 @@ function describeValue(value) {
   if (value instanceof Date) {
     return `Date(${value.toISOString()})`;
   }
-  const entries = value instanceof Map ? [...value] : Object.entries(value);
-  const fields = entries.map(([name, field]) => `${name}=${describeValue(field)}`);
+  const entries = value instanceof Map || value instanceof Set ? [...value.entries()] : Object.entries(value);
+  const shown = entries.filter(([name]) => !value.constructor?.hidden?.includes(name));
+  const fields = shown.map(([name, field]) => `${name}=${describeValue(field)}`);
   return `${value.constructor?.name}(${fields.join(", ")})`;
 }
 

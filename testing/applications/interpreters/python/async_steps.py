@@ -12,10 +12,15 @@ from typing import Any
 import results
 from steps import (
     GUARDS,
+    NEIGHBOUR_FAILED,
     POLL_SECONDS,
+    SELECT_SUM,
+    SELECT_VERSION,
     SETTINGS,
+    STORE_SUM,
     BaseCaller,
     Request,
+    StaleVersion,
     Step,
     describe,
     describe_lock,
@@ -50,6 +55,10 @@ class AsyncCaller(BaseCaller, ABC):
         """Runs a query for one value on the caller's connection."""
 
     @abstractmethod
+    async def rival(self, statement: str) -> None:
+        """Commits a statement on another connection."""
+
+    @abstractmethod
     def plain_transaction(self) -> AbstractAsyncContextManager[object]:
         """Returns the framework's transaction, or a savepoint inside another."""
 
@@ -81,8 +90,20 @@ class AsyncCaller(BaseCaller, ABC):
     async def call(self, name: str, db: bool, body: list[Step]) -> object:
         return await self.guard("call", name, self.db).run(self._work_of(body), name, name, self.db)
 
-    async def job(self, name: str, db: bool, body: list[Step]) -> object:
-        return value_of_work(await self.guard("job", name, self.db).run(self.run, body))
+    async def job(self, name: str, db: bool, period: str | None, body: list[Step]) -> object:
+        return value_of_work(await self.guard("job", name, self.db, period).run(self.run, body))
+
+    async def plain_call(self, name: str, unrelated: bool, body: list[Step]) -> None:
+        await self._run_without_db("call", name, unrelated, body)
+
+    async def plain_job(self, name: str, unrelated: bool, body: list[Step]) -> None:
+        await self._run_without_db("job", name, unrelated, body)
+
+    async def _run_without_db(self, do: str, name: str, unrelated: bool, body: list[Step]) -> None:
+        async def work() -> None:
+            await self.run(body)
+
+        await (work() if self.request.plain else self.plain_guard(do, name, unrelated).run(work))
 
     async def lock(self, name: str, db: bool, body: list[Step]) -> object:
         async with self.guard("lock", name, self.db if db else None):
@@ -113,6 +134,30 @@ class AsyncCaller(BaseCaller, ABC):
     async def duplicate(self, account: str) -> None:
         await self.sql(f"INSERT INTO accounts VALUES ('{account}', 0, 0)")
 
+    async def load_versioned(self, account: str) -> None:
+        self.version = await self.value_of(SELECT_VERSION.format(account))
+        self.sum = await self.value_of(SELECT_SUM.format(account))
+
+    async def store_versioned(self, account: str) -> None:
+        if await self.value_of(f"{SELECT_VERSION.format(account)} FOR UPDATE") != self.version:
+            raise StaleVersion
+        await self.sql(STORE_SUM.format(self.sum, account))
+
+    async def with_neighbour(self, steps: list[Step], body: list[Step]) -> None:
+        self.neighbour_steps = steps
+        await self.run(body)
+
+    async def use_limiter(self) -> None:
+        """The request that leaves the limiter creates the task of the next one, which copies its context."""
+
+        async def serve_neighbour() -> None:
+            await self.stranger().serve(self.neighbour_steps)
+
+        try:
+            await asyncio.create_task(serve_neighbour())
+        except Exception as error:
+            await self.mark(NEIGHBOUR_FAILED + describe(error))
+
     async def show_settings(self) -> None:
         await self.mark(str(await self.value_of(SETTINGS[self.request.dialect])))
 
@@ -132,7 +177,7 @@ class AsyncCaller(BaseCaller, ABC):
         return await asyncio.create_task(self.run(body))
 
     async def take(self, form: str, reentrant: bool, body: list[Step], **options: Any) -> object:
-        lock = describe_lock(self.scope if reentrant else self.client, db=self.db if form == "db" else None, **options)
+        lock = describe_lock(self.scope if reentrant else self.client, db=self.db_for(form), **options)
         is_try = options["wait"] == 0
         if form != "acquire":
             async with lock.if_free() if is_try else lock as lease:
@@ -144,6 +189,10 @@ class AsyncCaller(BaseCaller, ABC):
             return await self.run(body)
         finally:
             await lease.release()
+
+    async def in_scope(self, body: list[Step]) -> None:
+        with self.scope:
+            await self.run(body)
 
     async def catch(self, body: list[Step]) -> None:
         try:

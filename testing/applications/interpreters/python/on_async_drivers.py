@@ -85,8 +85,15 @@ class DriverCaller(AsyncCaller):
         await self.execute("INSERT INTO notes VALUES ($1)", name)
 
     async def note_elsewhere(self, name: str) -> None:
+        await self.rival(f"INSERT INTO notes VALUES ('{name}')")
+
+    async def rival(self, statement: str) -> None:
         async with await _connect_psycopg(self.request) as other:
-            await other.execute("INSERT INTO notes VALUES (%s)", [name])
+            await other.execute(statement)
+
+    async def load_versioned(self, account: str) -> None:
+        async with self.db.transaction():
+            await super().load_versioned(account)
 
     async def savepoint(self, body: list[Step]) -> object:
         with contextlib.suppress(PlannedFailure):

@@ -107,6 +107,17 @@ class SessionCaller(AsyncCaller):
         async with _engines[pool_names(self.request)[1]].begin() as other:
             await other.execute(insert(Note).values(name=name))
 
+    async def rival(self, statement: str) -> None:
+        async with _engines[pool_names(self.request)[1]].begin() as other:
+            await other.execute(text(statement))
+
+    async def load_versioned(self, account: str) -> None:
+        self.versioned = await self.session.get_one(habits.VersionedAccount, account)
+        self.sum = self.versioned.balance - 1
+
+    async def store_versioned(self, account: str) -> None:
+        self.versioned.balance = self.sum
+
     async def tenant(self, name: str) -> None:
         await self.session.run_sync(habits.choose_tenant, self.option("tenant"), name)
 

@@ -147,9 +147,16 @@ class DbapiCaller(Caller):
         self._execute("INSERT INTO notes VALUES (%s)", name)
 
     def note_elsewhere(self, name: str) -> None:
+        self.rival(f"INSERT INTO notes VALUES ('{name}')")
+
+    def rival(self, statement: str) -> None:
         with contextlib.closing(_connect(self.request)) as other:
-            other.cursor().execute("INSERT INTO notes VALUES (%s)", [name])
+            other.cursor().execute(statement)
             other.commit()
+
+    def load_versioned(self, account: str) -> None:
+        super().load_versioned(account)
+        self.db.commit()
 
     def savepoint(self, body: list[Step]) -> object:
         self.sql("SAVEPOINT own")

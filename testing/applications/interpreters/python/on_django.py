@@ -158,6 +158,10 @@ class DjangoCaller(Caller):
     def note_elsewhere(self, name: str) -> None:
         Note.objects.using(f"{self.request.database['name']} elsewhere").create(name=name)
 
+    def rival(self, statement: str) -> None:
+        with connections[f"{self.request.database['name']} elsewhere"].cursor() as cursor:
+            cursor.execute(statement)
+
     def elsewhere(self, body: list[Step]) -> None:
         other = copy.copy(self)
         other.alias = f"{self.request.database['name']} elsewhere"

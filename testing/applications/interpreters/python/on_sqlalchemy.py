@@ -113,6 +113,17 @@ class SessionCaller(Caller):
         with _engines[pool_names(self.request)[1]].begin() as other:
             other.execute(insert(Note).values(name=name))
 
+    def rival(self, statement: str) -> None:
+        with _engines[pool_names(self.request)[1]].begin() as other:
+            other.execute(text(statement))
+
+    def load_versioned(self, account: str) -> None:
+        self.versioned = self.session.get_one(habits.VersionedAccount, account)
+        self.sum = self.versioned.balance - 1
+
+    def store_versioned(self, account: str) -> None:
+        self.versioned.balance = self.sum
+
     def transaction(self, read_only: bool, body: list[Step]) -> None:
         def handle() -> None:
             if read_only:

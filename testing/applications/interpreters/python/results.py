@@ -24,10 +24,22 @@ class Receipt(pydantic.BaseModel):
     payment: str
 
 
+class Login(pydantic.BaseModel):
+    receipt: str
+    password: pydantic.SecretStr
+
+
+class Card(pydantic.BaseModel):
+    receipt: str
+    number: str = pydantic.Field(default="", exclude=True)
+
+
 DECLARED_TYPES: dict[str | None, type] = {
     "dataclass": Record,
     "Pydantic model": Receipt,
     "entity for a model": Receipt,
+    "model with a SecretStr": Login,
+    "model with an excluded field": Card,
 }
 """The work's return annotation for each value of the axis `result`."""
 
@@ -45,6 +57,14 @@ def make(form: str, receipt: str, payment: str) -> object:
             return Receipt(receipt=receipt, payment=payment)
         case "undeclared Decimal":
             return {"receipt": receipt, "amount": Decimal("49.90")}
+        case "undeclared set":
+            return {receipt}
+        case "undeclared SecretStr":
+            return {"receipt": receipt, "password": pydantic.SecretStr("opal")}
+        case "model with a SecretStr":
+            return Login(receipt=receipt, password=pydantic.SecretStr("opal"))
+        case "model with an excluded field":
+            return Card(receipt=receipt, number="4242")
         case "large text":
             return [receipt, "x" * 70_000]
     raise ValueError(f"there is no result {form}")
@@ -60,6 +80,9 @@ def present(form: str | None, value: Any) -> str | None:
     if form in ("mapped dataclass", "SQLModel table"):
         # Pydantic, and so SQLModel, reads an object's `__dict__`, from which a commit removes the columns.
         return f"{type(value).__name__}({vars(value).get('receipt')}, {vars(value).get('payment')})"
+    if isinstance(value, Login):
+        # Its own description has only stars.
+        return f"Login({value.receipt}, {value.password.get_secret_value()})"
     if form == "JsonResponse":
         return f"{value.status_code} {value.content.decode()}"
     if form == "undeclared entity":

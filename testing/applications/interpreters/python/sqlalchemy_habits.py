@@ -5,6 +5,12 @@ from typing import Any, ClassVar
 from sqlalchemy import Engine, ForeignKey, Select, event, func, orm, select, text, update
 from sqlalchemy.orm import DeclarativeBase, Mapped, MappedAsDataclass, Session, mapped_column, relationship
 
+import leasehold
+
+# Leasehold records the filters of queries from the first lock with `db` on, which a decorator declares at import.
+# Without this, a program would depend on those before it.
+leasehold.connect("memory:").lock("declared", db=lambda session: session)(lambda session: None)
+
 
 class Base(DeclarativeBase):
     pass
@@ -199,7 +205,7 @@ def choose_tenant(session: Session, how: str | None, name: str) -> None:
     if how == "after_begin":
         event.listen(session, "after_begin", lambda _session, _transaction, connection: connection.execute(statement))
     elif how == "schema_translate_map":
-        session.connection(execution_options={"schema_translate_map": {None: name}})
+        session.connection(execution_options={"schema_translate_map": {None: name.split(",")[0]}})
     else:
         session.execute(statement)
 

@@ -9,7 +9,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import results
@@ -31,9 +31,14 @@ SETTINGS = {
     "sqlite": "PRAGMA busy_timeout",
 }
 """A query for the settings that the work's own statements depend on."""
+SELECT_VERSION = "SELECT version FROM accounts WHERE name = '{}'"
+SELECT_SUM = "SELECT balance - 1 FROM accounts WHERE name = '{}'"
+STORE_SUM = "UPDATE accounts SET balance = {}, version = version + 1 WHERE name = '{}'"
+NEIGHBOUR_FAILED = "the neighbour has failed: "
 
 user = contextvars.ContextVar("user", default="nobody")
 _threads = ThreadPoolExecutor(2 * POOL_SIZE)
+_limiter = ThreadPoolExecutor(1)
 _connect = functools.cache(leasehold.connect)
 # A second client stands for another process.
 _connect_prober = functools.cache(leasehold.connect)
@@ -69,6 +74,11 @@ class PlannedTimeout(PlannedFailure, TimeoutError):
 
 class PlannedStop(PlannedFailure, StopIteration):
     """A generator or a future cannot pass it on."""
+
+
+class StaleVersion(Exception):
+    def __init__(self) -> None:
+        super().__init__("stale version")
 
 
 def describe(error: BaseException | None) -> str:
@@ -108,7 +118,6 @@ class BaseCaller:
     def __init__(self, request: Request, connect: Callable[..., Any]) -> None:
         self.request = request
         self.option = request.options.get
-        # A build without the option must still run the other programs.
         self.client = connect(request.store, strict=True) if request.strict else connect(request.store)
         self.scope = self.client.scope()
         self.response: object = None
@@ -127,21 +136,37 @@ class BaseCaller:
             work.__annotations__["return"] = kind
         return work
 
-    def guard(self, do: str, name: object, db: object) -> Any:
+    def guard(self, do: str, name: object, db: object, period: str | None = None) -> Any:
         """Returns a call, job or lock. In a decorator, `name` and `db` may be functions."""
         if do == "call":
             codec = results.Receipt if self.option("result") == "entity for a codec" else None
             return self.client.idempotent(name, db=db, ttl=TTL, wait=WAIT, codec=codec)
         if do == "job":
-            return self.client.job(name, key="k", db=db, ttl=TTL)
+            return self.client.job(name, key=None if period else "k", period=period, db=db, ttl=TTL)
         return self.client.lock(name, db=db, ttl=TTL, wait=WAIT)
+
+    def plain_guard(self, do: str, name: str, unrelated: bool) -> Any:
+        """Returns a call or job without `db`."""
+        options = {"db": False if unrelated else None, "ttl": TTL, "wait": WAIT}
+        return self.client.job(name, key="k", **options) if do == "job" else self.client.idempotent(name, **options)
+
+    def db_for(self, form: str) -> object:
+        """Returns the `db` of a `take`."""
+        return {"db": self.db, "unrelated": False}.get(form)
+
+    def stranger(self) -> Any:
+        """Returns the caller of another request, which has none of this one's habits and records the same events."""
+        options = {axis: value for axis, value in self.request.options.items() if axis == "connection"}
+        other = type(self)(replace(self.request, options=options))  # type: ignore[call-arg]
+        other.events = self.events
+        return other
 
     def decorate(self, work: Callable[..., Any], layers: list[Step]) -> Callable[[], Any]:
         """Stacks one or two calls and locks on a function that takes `outer`, `inner` and `db`, as the manual does."""
         names = [lambda outer: outer, lambda inner: inner]
         for layer, name in reversed(list(zip(layers, names, strict=False))):
             name = layer["name"] if layer["do"] == "job" else name
-            work = self.guard(layer["do"], name, (lambda db: db) if layer["db"] else None)(work)
+            work = self.guard(layer["do"], name, (lambda db: db) if layer["db"] else None, layer.get("period"))(work)
         return functools.partial(work, layers[0]["name"], layers[-1]["name"], self.db)
 
     def result_of(self, value: object) -> object:
@@ -181,6 +206,10 @@ class Caller(BaseCaller, ABC):
         """Runs a query for one value on the caller's connection."""
 
     @abstractmethod
+    def rival(self, statement: str) -> None:
+        """Commits a statement on another connection."""
+
+    @abstractmethod
     def plain_transaction(self) -> AbstractContextManager[object]:
         """Returns the framework's transaction, or a savepoint inside another."""
 
@@ -212,8 +241,23 @@ class Caller(BaseCaller, ABC):
     def call(self, name: str, db: bool, body: list[Step]) -> object:
         return self.guard("call", name, self.db).run(self._work_of(body), name, name, self.db)
 
-    def job(self, name: str, db: bool, body: list[Step]) -> object:
-        return value_of_work(self.guard("job", name, self.db).run(self.run, body))
+    def job(self, name: str, db: bool, period: str | None, body: list[Step]) -> object:
+        return value_of_work(self.guard("job", name, self.db, period).run(self.run, body))
+
+    def plain_call(self, name: str, unrelated: bool, body: list[Step]) -> None:
+        self._run_without_db("call", name, unrelated, body)
+
+    def plain_job(self, name: str, unrelated: bool, body: list[Step]) -> None:
+        self._run_without_db("job", name, unrelated, body)
+
+    def _run_without_db(self, do: str, name: str, unrelated: bool, body: list[Step]) -> None:
+        def work() -> None:
+            self.run(body)
+
+        if self.request.plain:
+            work()
+        else:
+            self.plain_guard(do, name, unrelated).run(work)
 
     def lock(self, name: str, db: bool, body: list[Step]) -> object:
         with self.guard("lock", name, self.db if db else None):
@@ -249,6 +293,27 @@ class Caller(BaseCaller, ABC):
     def duplicate(self, account: str) -> None:
         self.sql(f"INSERT INTO accounts VALUES ('{account}', 0, 0)")
 
+    def load_versioned(self, account: str) -> None:
+        self.version = self.value_of(SELECT_VERSION.format(account))
+        self.sum = self.value_of(SELECT_SUM.format(account))
+
+    def store_versioned(self, account: str) -> None:
+        if self.value_of(f"{SELECT_VERSION.format(account)} FOR UPDATE") != self.version:
+            raise StaleVersion
+        self.sql(STORE_SUM.format(self.sum, account))
+
+    def with_neighbour(self, steps: list[Step], body: list[Step]) -> None:
+        self.neighbour_steps = steps
+        self.run(body)
+
+    def use_limiter(self) -> None:
+        """The request that leaves the limiter submits the next one, and the pool copies its submitter's context."""
+        context = contextvars.copy_context()
+        try:
+            _limiter.submit(context.run, lambda: self.stranger().serve(self.neighbour_steps)).result()
+        except Exception as error:
+            self.mark(NEIGHBOUR_FAILED + describe(error))
+
     def show_settings(self) -> None:
         self.mark(str(self.value_of(SETTINGS[self.request.dialect])))
 
@@ -259,7 +324,7 @@ class Caller(BaseCaller, ABC):
         self.mark(user.get())
 
     def take(self, form: str, reentrant: bool, body: list[Step], **options: Any) -> object:
-        lock = describe_lock(self.scope if reentrant else self.client, db=self.db if form == "db" else None, **options)
+        lock = describe_lock(self.scope if reentrant else self.client, db=self.db_for(form), **options)
         is_try = options["wait"] == 0
         if form != "acquire":
             with lock.if_free() if is_try else lock as lease:
@@ -271,6 +336,10 @@ class Caller(BaseCaller, ABC):
             return self.run(body)
         finally:
             lease.release()
+
+    def in_scope(self, body: list[Step]) -> None:
+        with self.scope:
+            self.run(body)
 
     def catch(self, body: list[Step]) -> None:
         try:

@@ -27,6 +27,10 @@ final class Annotations {
     private Annotations() {
     }
 
+    static Annotation plainIdempotent(boolean isUnrelated) {
+        return of(Idempotent.class, Map.of("value", "#p0", "withoutDb", isUnrelated, "waitFor", "5m"));
+    }
+
     static Annotation locked(boolean hasDb) {
         return of(Locked.class, Map.of("value", "#p1", "db", hasDb, "waitFor", "5m"));
     }

@@ -1,7 +1,12 @@
 package applications;
 
+import io.leasehold.IdempotentCall;
+import io.leasehold.Job;
 import io.leasehold.Lease;
 import io.leasehold.Leasehold;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Statement;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -16,6 +21,7 @@ abstract class Caller {
     static final Duration WAIT = Duration.ofMinutes(5);
     static final String INSERT_NOTE = "INSERT INTO notes VALUES (?)";
     private static final String SELECT_BALANCE = "SELECT balance FROM accounts WHERE name = ?";
+    private static final String SELECT_VERSION = "SELECT version FROM accounts WHERE name = ?";
 
     final Request request;
     /** It is {@code null} for the plain twin. */
@@ -23,6 +29,8 @@ abstract class Caller {
     final List<String> events = new ArrayList<>();
     private Leasehold prober;
     private String response;
+    private int loadedVersion;
+    private int sum;
 
     /** The caller's part of the reply. */
     record Outcome(String response, String error, List<String> events) {
@@ -41,7 +49,8 @@ abstract class Caller {
 
     abstract Object call(String name, Callable<Object> body) throws Exception;
 
-    abstract Object job(String name, Callable<Object> body) throws Exception;
+    /** A job without a {@code period} has a key. */
+    abstract Object job(String name, String period, Callable<Object> body) throws Exception;
 
     abstract Object lock(String name, boolean hasDb, Callable<Object> body) throws Exception;
 
@@ -77,6 +86,32 @@ abstract class Caller {
     /** Reads the row that {@link #debit} changes. */
     void lookUp(String account) throws Exception {
         query(SELECT_BALANCE, account);
+    }
+
+    void loadVersioned(String account) throws Exception {
+        loadedVersion = query(SELECT_VERSION, account);
+        sum = query(SELECT_BALANCE, account) - 1;
+    }
+
+    void storeVersioned(String account) throws Exception {
+        if (query(SELECT_VERSION + " FOR UPDATE", account) != loadedVersion) {
+            throw new IllegalStateException("stale version");
+        }
+        update("UPDATE accounts SET balance = ?, version = version + 1 WHERE name = ?", sum, account);
+    }
+
+    /** Runs a call without {@code db}. The plain twin does not get here. */
+    void plainCall(String name, boolean isUnrelated, Callable<Object> body) throws Exception {
+        IdempotentCall call = client.idempotent(name).ttl(TTL).waitFor(WAIT);
+        (isUnrelated ? call.withoutDb() : call).run(lease -> {
+            body.call();
+            return "done";
+        });
+    }
+
+    final Job jobOf(String name, String period) {
+        Job job = client.job(name).ttl(TTL);
+        return period == null ? job.key("k") : job.period(period);
     }
 
     /** Runs a step that only this framework has. */
@@ -132,7 +167,7 @@ abstract class Caller {
                 return call(name, body);
             }
             case "job" -> {
-                return job(name, body);
+                return job(name, step.get("period").stringValue(null), body);
             }
             case "lock" -> {
                 return lock(name, step.get("db").asBoolean(), body);
@@ -149,6 +184,10 @@ abstract class Caller {
                 book(receipt, step.get("payment").asString(), step.get("flush").asBoolean());
                 return Values.result(request, receipt).value();
             }
+            case "plain_call", "plain_job" -> runWithoutDb(step, body);
+            case "load_versioned" -> loadVersioned(step.get("account").asString());
+            case "store_versioned" -> storeVersioned(step.get("account").asString());
+            case "rival" -> commitElsewhere(step.get("statement").asString());
             case "respond" -> response = Values.describe(body.call());
             case "debit" -> debit(step.get("account").asString(), step.get("flush").asBoolean());
             case "read" -> query("SELECT count(*) FROM settings");
@@ -173,6 +212,27 @@ abstract class Caller {
             default -> runOwnStep(step, body);
         }
         return null;
+    }
+
+    private void runWithoutDb(JsonNode step, Callable<Object> body) throws Exception {
+        String name = step.get("name").asString();
+        boolean isUnrelated = step.get("unrelated").asBoolean();
+        if (request.isPlain()) {
+            body.call();
+        } else if (step.get("do").asString().equals("plain_call")) {
+            plainCall(name, isUnrelated, body);
+        } else {
+            Job job = jobOf(name, null).waitFor(WAIT);
+            (isUnrelated ? job.withoutDb() : job).run(run -> body.call());
+        }
+    }
+
+    private void commitElsewhere(String sql) throws SQLException {
+        try (Connection other = Pools.of(request).elsewhere().getConnection();
+                Statement statement = other.createStatement()) {
+            other.setAutoCommit(true);
+            statement.execute(sql);
+        }
     }
 
     private void recordFailure(Callable<Object> body) {

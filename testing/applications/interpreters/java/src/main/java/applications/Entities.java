@@ -60,6 +60,14 @@ final class Entities {
         private int balance;
         @Version private int version;
 
+        public int balance() {
+            return balance;
+        }
+
+        public void setBalance(int sum) {
+            balance = sum;
+        }
+
         public void debit() {
             balance -= 1;
         }

@@ -64,11 +64,11 @@ final class JdbcCaller extends Caller {
     }
 
     @Override
-    Object job(String name, Callable<Object> body) throws Exception {
+    Object job(String name, String period, Callable<Object> body) throws Exception {
         if (request.isPlain()) {
             return plainTransaction(body);
         }
-        JobResult<Object> result = client.job(name).key("k").ttl(TTL).in(pool).run((run, lent) -> runOn(lent, body));
+        JobResult<Object> result = jobOf(name, period).in(pool).run((run, lent) -> runOn(lent, body));
         return result instanceof JobResult.Ran<Object> ran ? ran.value() : null;
     }
 

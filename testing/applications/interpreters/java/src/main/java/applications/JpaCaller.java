@@ -31,6 +31,7 @@ import tools.jackson.databind.JsonNode;
 final class JpaCaller extends SpringCaller {
     private final EntityManagerFactory factory;
     private final EntityManager entities;
+    private int sum;
 
     /** Without arrays, the statements for these entities are the same on every database. */
     static class CommonDialect extends PostgreSQLDialect {
@@ -122,6 +123,16 @@ final class JpaCaller extends SpringCaller {
                 byQuery("from accounts a join fetch a.invoices i where a.name = ?1 and i.paid = 0", account);
             default -> entities.find(type, account);
         }
+    }
+
+    @Override
+    void loadVersioned(String account) {
+        sum = entities.find(VersionedAccount.class, account).balance() - 1;
+    }
+
+    @Override
+    void storeVersioned(String account) {
+        entities.find(VersionedAccount.class, account).setBalance(sum);
     }
 
     @Override

@@ -52,8 +52,8 @@ record Pools(JsonNode database, String isolation, int size, boolean isAutoCommit
         return pool("elsewhere", null);
     }
 
-    DataSource ofTenant(String schema) {
-        return pool(schema, schema);
+    DataSource ofTenant(String searchPath) {
+        return pool(searchPath, searchPath);
     }
 
     private DataSource pool(String name, String schema) {
@@ -70,7 +70,11 @@ record Pools(JsonNode database, String isolation, int size, boolean isAutoCommit
         }
         pool.setUsername(text("user"));
         pool.setPassword(text("password"));
-        pool.setSchema(schema);
+        if (schema != null && schema.contains(",")) {
+            pool.addDataSourceProperty("currentSchema", schema);
+        } else {
+            pool.setSchema(schema);
+        }
         pool.setAutoCommit(isAutoCommit);
         pool.setTransactionIsolation("TRANSACTION_" + constantOf(isolation));
         pool.setMaximumPoolSize(size);

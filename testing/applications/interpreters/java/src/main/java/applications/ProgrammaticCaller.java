@@ -26,11 +26,11 @@ final class ProgrammaticCaller extends TemplateCaller {
     }
 
     @Override
-    Object job(String name, Callable<Object> body) throws Exception {
+    Object job(String name, String period, Callable<Object> body) throws Exception {
         if (request.isPlain()) {
             return plainTransaction(body);
         }
-        JobResult<Object> result = template().run(client.job(name).key("k").ttl(TTL), run -> body.call());
+        JobResult<Object> result = template().run(jobOf(name, period), run -> body.call());
         return result instanceof JobResult.Ran<Object> ran ? ran.value() : null;
     }
 

@@ -45,6 +45,12 @@ abstract class SpringCaller extends Caller {
     }
 
     @Override
+    void plainCall(String name, boolean isUnrelated, Callable<Object> body) throws Exception {
+        List<Annotation> idempotent = List.of(Annotations.plainIdempotent(isUnrelated));
+        new Declaration(idempotent, void.class, List.of(Exception.class)).run(context, body, name);
+    }
+
+    @Override
     Object callWithLock(String name, JsonNode lock, Callable<Object> body) throws Exception {
         List<Annotation> both = List.of(Annotations.IDEMPOTENT, Annotations.locked(lock.get("db").asBoolean()));
         return declare(both, resultType).run(context, body, name, lock.get("name").asString());
@@ -55,7 +61,7 @@ abstract class SpringCaller extends Caller {
      * step's name is the key of the run, and the runs take turns.
      */
     @Override
-    Object job(String name, Callable<Object> body) throws Exception {
+    Object job(String name, String period, Callable<Object> body) throws Exception {
         AtomicReference<Object> value = new AtomicReference<>();
         Declaration method = declare(Annotations.JOB, void.class);
         Callable<Object> invocation = () -> method.run(context, () -> value.getAndSet(body.call()));

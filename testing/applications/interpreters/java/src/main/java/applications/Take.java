@@ -29,7 +29,8 @@ record Take(JsonNode step) {
             case "all" -> client.lockAll(names);
             default -> client.lock(names.get(0));
         };
-        return lock.ttl(Duration.ofMillis(step.get("ttl").asLong()));
+        lock = lock.ttl(Duration.ofMillis(step.get("ttl").asLong()));
+        return step.get("form").asString().equals("unrelated") ? lock.withoutDb() : lock;
     }
 
     Object runWithoutDb(Leasehold client, Callable<Object> body) throws Exception {
@@ -38,7 +39,7 @@ record Take(JsonNode step) {
         if (step.get("reentrant").asBoolean()) {
             return runReentrant(lock.reentrant(), body);
         }
-        if (step.get("form").asString().equals("block")) {
+        if (!step.get("form").asString().equals("acquire")) {
             return wait == null ? lock.run(lease -> body.call()) : lock.run(wait, lease -> body.call());
         }
         Lease lease = wait == null ? lock.acquire() : lock.acquire(wait);

@@ -52,7 +52,8 @@ final class Values {
             case "record" -> new Result(Receipt.class, receipt);
             case "Optional" -> new Result(generic(Optional.class, Receipt.class), Optional.of(receipt));
             case "List" -> new Result(generic(List.class, Receipt.class), List.of(receipt));
-            case "Map" -> new Result(generic(Map.class, String.class, Object.class), Map.of("id", id, "cents", 5L));
+            case "Map with a Long" ->
+                new Result(generic(Map.class, String.class, Object.class), Map.of("id", id, "cents", 5L));
             case "Object" -> new Result(Object.class, receipt);
             case "ignored field" -> new Result(Card.class, new Card(id, "4242"));
             case "interface" -> new Result(Answer.class, receipt);
