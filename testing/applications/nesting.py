@@ -99,12 +99,7 @@ ROWS = [
     Row("a reentrant lock is kept", [call(lock("a", reentrant=True), probe("a")), probe("a")], "held, free"),
     Row("a read lock ends with its block", [call(lock("a", probe("a"), kind="read"), probe("a"))], "held, free"),
     Row("a semaphore ends with its block", [call(lock("a", kind="semaphore"), probe("a"))], "free"),
-    Row(
-        "a lease from acquire is kept",
-        [call(acquire("a"), probe("a")), probe("a")],
-        "held, free",
-        {"python": "free, free"},
-    ),
+    Row("a lease from acquire is kept", [call(acquire("a"), probe("a")), probe("a")], "held, free"),
     Row("an unrelated lock ends with its block", [call(lock("a", form="unrelated"), probe("a"))], "free"),
     Row("a lock around the call ends with its block", [lock("a", call(), probe("a")), probe("a")], "held, free"),
     # The same name after a kept lock.
@@ -125,29 +120,21 @@ ROWS = [
         "got, held, held",
     ),
     Row("a reentrant lock after a kept lock", [call(lock("a"), ask("a", reentrant=True), probe("a"))], "got, held"),
-    Row(
-        "acquire after a kept lock",
-        [call(lock("a"), ask("a", form="acquire"), probe("a"))],
-        "got, held",
-        {"python": "timed out, held"},
-    ),
+    Row("acquire after a kept lock", [call(lock("a"), ask("a", form="acquire"), probe("a"))], "got, held"),
     Row(
         "a try of acquire after a kept lock",
         [call(lock("a"), ask("a", form="acquire", wait=0), probe("a"))],
         "got, held",
-        {"python": "busy, held"},
     ),
     Row(
         "acquire without a wait after a kept lock",
         [call(lock("a"), ask_without_wait("a", form="acquire"), probe("a"))],
         "got, held",
-        {"python": "refused, held"},
     ),
     Row(
         "acquire of a read lock after a kept lock",
         [call(lock("a"), ask("a", form="acquire", kind="read"), probe("a"))],
         "got, held",
-        {"python": "timed out, held"},
     ),
     Row("a plain lock after a kept joined lock", [call(with_db("a"), ask("a"), probe("a"))], "got, held"),
     Row("a joined lock after a kept joined lock", [call(with_db("a"), ask("a", form="db"), probe("a"))], "got, held"),
@@ -492,7 +479,6 @@ ROWS = [
         "acquire after a joined lock in the caller's transaction",
         [transaction(with_db("a"), ask("a", form="acquire"), probe("a"))],
         "got, held",
-        {"python": "timed out, held"},
     ),
     Row(
         "a second call takes the kept lock of the first",
