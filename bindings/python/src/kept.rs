@@ -64,14 +64,6 @@ impl KeptLocks {
         names.iter().any(|name| machine.kept_lease(&around, address(&lock.client), name).is_some())
     }
 
-    /// Returns the seconds for which `acquire` may wait inside these transactions. The lock's client must have connected.
-    fn wait_limit(&self, py: Python<'_>, around: Vec<u64>, lock: &Lock) -> Option<f64> {
-        let around: Vec<_> = around.into_iter().map(TransactionId).collect();
-        let ttl = ttl_of(py, lock);
-        let limit = self.state(py).machine.wait_limit(&around, kept::Wait::of(lock.wait, false), ttl);
-        limit.map(|limit| limit.as_secs_f64())
-    }
-
     /// Ends a transaction, and returns the leases to release.
     fn end(&self, py: Python<'_>, transaction: u64) -> Leases {
         let mut state = self.state(py);

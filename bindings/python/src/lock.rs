@@ -129,14 +129,9 @@ impl Lock {
         self.wait.map(|wait| wait.as_secs_f64())
     }
 
-    #[pyo3(signature = (wait=None, is_default_limit=false))]
-    fn acquire(
-        &self,
-        py: Python<'_>,
-        wait: Option<&Bound<'_, PyAny>>,
-        is_default_limit: bool,
-    ) -> PyResult<Call> {
-        let mut acquire = Acquire { is_default_limit, ..self.plain_acquire() };
+    #[pyo3(signature = (wait=None))]
+    fn acquire(&self, py: Python<'_>, wait: Option<&Bound<'_, PyAny>>) -> PyResult<Call> {
+        let mut acquire = self.plain_acquire();
         if let Some(wait) = optional_duration(wait)? {
             acquire.wait = Wait::Within(wait);
         }

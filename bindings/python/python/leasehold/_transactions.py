@@ -24,16 +24,17 @@ def check_outside(named: Named[Any], name: str | None = None) -> None:
 class WorkWithoutDb(RunningWork):
     """Surrounds the work of a call or job without `db`, which may write in SQLAlchemy's unseen transactions."""
 
-    _section: sections.Section | None = None
+    section: sections.Section | None = None
+    """Set only if the work could leave writes in a session."""
 
     def __init__(self, named: Named[Any], name: str) -> None:
         if "sqlalchemy" in sys.modules and not named.is_unrelated:
-            self._section = sections.of_work.enter(name)
+            self.section = sections.of_work.enter(name)
 
     def __exit__(self, *_: object) -> None:
         self.has_ended = True
-        if self._section is not None:
-            self._section.has_ended = True
+        if self.section is not None:
+            self.section.has_ended = True
 
     def defer(self, end_run: EndRun | None, lease: _native.Lease | None = None) -> bool:
         """Leaves the end of finished work to the transactions that have its writes. Returns whether there are any.
@@ -41,11 +42,11 @@ class WorkWithoutDb(RunningWork):
         An error would make the caller repeat the work, so any other open transaction only gets a warning. So do all of
         them without `end_run`. If `lease` is lost by then, a commit fails.
         """
-        if self._section is None or not (transactions := around.find().own.applications):
+        if self.section is None or not (transactions := around.find().own.applications):
             return False
         writers = [transaction for transaction in transactions if transaction.has_writes]
         if end_run is None or not writers:
-            application.report_marker(self._section.name, "after")
+            application.report_marker(self.section.name, "after")
             return False
         if lease is not None and not _grants.register(lease).is_valid:
             # The end of the run tells its caller.

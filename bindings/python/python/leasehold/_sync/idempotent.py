@@ -113,6 +113,6 @@ def _call(request: Request, work: Callable[[IdempotentLease], _R]) -> _R:
     try:
         result.prepare_marker()
     finally:
-        if not working.defer(result.ending(run)):
+        if working.section is None or not working.defer(result.ending(run)):
             wait(run.finish(result.json))
     return cast(_R, result.value)

@@ -134,6 +134,6 @@ async def _call_once(request: Request, work: Callable[[IdempotentLease], Awaitab
     try:
         result.prepare_marker()
     finally:
-        if not working.defer(result.ending(run)):
+        if working.section is None or not working.defer(result.ending(run)):
             await wait(run.finish(result.json))
     return cast(_R, result.value)
