@@ -29,6 +29,9 @@ pub enum Contention {
     Claimed,
     /// One has SQLite's write lock, for this row or for anything else.
     FileLocked,
+    /// The question has met a serialization failure. The row has committed since the snapshot, or under SERIALIZABLE another
+    /// row of its page has.
+    Conflict,
     /// MySQL and SQLite cannot tell inside the caller's transaction. It would keep locks that the row's claim must wait for.
     Unknown,
 }
@@ -63,8 +66,8 @@ pub(super) async fn of_row<D: Database>(
     }
     match inserted {
         Ok(_) => Ok(Contention::Free),
-        // Above READ COMMITTED, a conflict means that the row has committed since the snapshot.
-        Err(Fault::Driver(_, Cause::Blocked | Cause::Conflict)) => Ok(Contention::Claimed),
+        Err(Fault::Driver(_, Cause::Blocked)) => Ok(Contention::Claimed),
+        Err(Fault::Driver(_, Cause::Conflict)) => Ok(Contention::Conflict),
         Err(fault) => Err(fault),
     }
 }

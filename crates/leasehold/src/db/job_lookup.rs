@@ -40,7 +40,7 @@ impl RowQuery {
             if matches!(self.occasion, Occasion::Busy) && access.may_be_own_claim(database, mapped).await? {
                 match access.contention(database).await? {
                     Contention::Claimed => return Ok(RowState::Claimed),
-                    Contention::FileLocked => return Ok(RowState::FileLocked),
+                    Contention::FileLocked | Contention::Conflict => return Ok(RowState::Contended),
                     Contention::Unknown => undone = RowState::Undecided,
                     Contention::Free => {}
                 }

@@ -26,8 +26,8 @@ pub(crate) enum RowState {
     Done(Option<String>),
     /// A transaction is doing the work.
     Claimed,
-    /// A transaction has SQLite's write lock, for this work or for any other.
-    FileLocked,
+    /// SQLite's write lock or a serialization failure is in the way, because of this work or of any other.
+    Contended,
     /// The work has not committed, and the database cannot tell whether a transaction is doing it.
     Undecided,
     Missing,

@@ -40,8 +40,8 @@ const MIN_PATIENCE: Duration = Duration::from_secs(10);
 const MAX_MISSES: u32 = 2;
 /// So many pauses outlast [`RunningWork::DELAY`].
 const MAX_SILENT_LOOKS: u32 = 7;
-/// SQLite's write lock counts as the job's claim once it is still taken after so many pauses, which last half a second.
-const MAX_LOCKED_LOOKS: u32 = 6;
+/// Contention counts as the job's claim once it has outlasted so many pauses, which last half a second.
+const MAX_CONTENDED_LOOKS: u32 = 6;
 
 impl Standby {
     /// Asks for the row of a marker that says that the slot is done. Returns whether the run overrules that marker, and so
@@ -82,7 +82,7 @@ pub(super) struct SkipReview {
 struct Looks {
     without_holder: u32,
     without_statement: u32,
-    file_locked: u32,
+    contended: u32,
     row_missing: u32,
 }
 
@@ -172,8 +172,8 @@ impl SkipReview {
     ) -> Result<bool> {
         match ask(check, client, spec, Occasion::Busy).await? {
             RowState::Done(_) | RowState::Claimed => Ok(false),
-            RowState::FileLocked => {
-                pause_briefly(client, &mut self.looks.file_locked, MAX_LOCKED_LOOKS).await
+            RowState::Contended => {
+                pause_briefly(client, &mut self.looks.contended, MAX_CONTENDED_LOOKS).await
             }
             RowState::Undecided => Err(undecided_error(spec)),
             RowState::Missing if client.clock().now().since(self.since) >= self.patience => {
@@ -182,7 +182,7 @@ impl SkipReview {
                 Err(undone_error(spec, &obstacle))
             }
             RowState::Missing => {
-                self.looks.file_locked = 0;
+                self.looks.contended = 0;
                 client.client.sleep_while_open(next_pause(&mut self.looks.row_missing)).await?;
                 Ok(true)
             }
