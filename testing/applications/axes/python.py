@@ -276,7 +276,8 @@ _CONTEXTS = [
         "router",
         "lagging replica",
         DJANGO,
-        lambda shape: shape.database == "postgres" and not shape.has_tenants,
+        # Only a lock with `db` watches the reads of its work.
+        lambda shape: shape.database == "postgres" and not shape.has_tenants and shape.calls[-1] != "plain lock",
         around=step("with_replica"),
     ),
     Habit("on_commit", "succeeds", DJANGO, first=[step("on_commit", fails=False, robust=False)]),
