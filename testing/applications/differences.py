@@ -81,8 +81,13 @@ REFUSALS = [
     Refusal(
         "A call or job without `db` would stay done after a rollback.",
         "LH0542",
-        lambda shape, _: shape.marks_before_commit,
+        lambda shape, framework: shape.marks_before_commit and not python.begins_on_other_thread(shape, framework.name),
         is_before_work=True,
+    ),
+    Refusal(
+        "A transaction that FastAPI has begun on another thread shows only at the work's first write.",
+        "LH0542",
+        lambda shape, framework: shape.marks_before_commit and python.begins_on_other_thread(shape, framework.name),
     ),
     Refusal(
         "A lock without `db` cannot renew the snapshot of its transaction.",

@@ -48,6 +48,11 @@ def has_object_before_plain_lock(shape: Shape) -> bool:
     return shape.option("earlier read") is not None and shape.calls[-1] == "plain lock"
 
 
+def begins_on_other_thread(shape: Shape, framework: str) -> bool:
+    """FastAPI runs a plain `def` dependency and its endpoint in two contexts."""
+    return framework in BLOCKING_SQLALCHEMY and shape.option("FastAPI scope") is not None
+
+
 def _on(*databases: str) -> Callable[[Shape], bool]:
     return lambda shape: shape.database in databases
 
