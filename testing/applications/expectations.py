@@ -83,6 +83,18 @@ def may_conflict(shape: Shape, framework: Framework, error: str) -> bool:
     return has_snapshot and waits_in_transaction
 
 
+def is_own_deadlock(shape: Shape, error: str) -> bool:
+    """Returns whether the program has locked two rows in both orders, which deadlocks its plain twin too.
+
+    One caller changes the account before the versioned row. Another inserts that account again afterwards, for which
+    InnoDB locks it. SQLAlchemy then reports only that the deadlock has removed its savepoint.
+    """
+    habits = (shape.option("earlier object"), shape.option("versioned row"), shape.option("failure"))
+    has_both_orders = habits == ("changed before the call", "of all callers", "duplicate key")
+    is_deadlock = re.search(r"Deadlock|SAVEPOINT \w+ does not exist", error) is not None
+    return has_both_orders and is_deadlock and shape.database in ("mysql", "mariadb")
+
+
 def may_have_old_snapshot(shape: Shape) -> bool:
     """Returns whether a lock without `db` is inside a transaction that keeps the snapshot of its first read."""
     is_in_transaction = shape.calls[-1] == "plain lock" or (shape.calls[0] == "plain lock" and shape.has_transaction)

@@ -123,6 +123,8 @@ class _Callers:
             return
         if any(habit.conflict and re.search(habit.conflict, outcome.error) for habit in shape.habits):
             return
+        if expectations.is_own_deadlock(shape, outcome.error):
+            return
         # The conflict of an unawaited query is an event. The work then fails, because it cannot commit.
         causes = [outcome.error, *outcome.events] if "aborted the transaction" in outcome.error else [outcome.error]
         if conflict := next(filter(CONFLICT.search, causes), None):
