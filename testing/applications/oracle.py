@@ -8,6 +8,7 @@ import differences
 import effects
 import expectations
 import programs
+from axes import java
 from axes.common import versioned_name
 from differences import OTHER_TENANT, RESULT_UNAVAILABLE, Listed
 from expectations import CONFLICT, PLANNED_FAILURE, Expected
@@ -98,7 +99,7 @@ class _Callers:
         for attempt, outcome in sent.results:
             self._check_ending(outcome, expected, listed)
             self._charges[attempt.caller.tenant, attempt.caller.payment] += effects.charges_of(outcome)
-            if shape.option("versioned row"):
+            if shape.option("versioned row") and not java.loses_version(self._shape, self._framework.name):
                 self._versioned_receipts.add(attempt.receipt)
         listed.check_log(sent.log)
         effects.check_charges(listed, sent)

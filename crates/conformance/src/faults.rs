@@ -133,7 +133,7 @@ pub const CAUGHT: &[(&str, &str, &str, &str)] = caught! {
     "empty_local_queue_leaks": "leasehold", "lib", "engine::tests::idle_queues_are_removed",
         "idle queues must be removed";
     "close_reports_no_loss": "leasehold", "integration",
-        "engine::guarantees::close_endangers_held_leases",
+        "engine::guarantees::close_before_the_exit_endangers_held_leases",
         "a closed client's lease must be endangered until its end";
     "fails_open_when_busy": "leasehold", "integration", "engine::fallback::busy_lock_does_not_fail_open",
         "a busy lock must not fail open";

@@ -89,6 +89,11 @@ def _routes_late(shape: Shape) -> bool:
     return _chooses_tenant_late(shape) and shape.option("pool") == "lazy" and shape.work != "unflushed"
 
 
+def loses_version(shape: Shape, framework: str) -> bool:
+    """A separate transaction of JPA loads the entity anew, so its version says nothing about the caller's old sum."""
+    return framework in JPA and shape.has_transaction and shape.option("transactional") == "REQUIRES_NEW"
+
+
 def _routes_in_work(shape: Shape) -> bool:
     """A savepoint around the work would take its connection first."""
     return _routes_late(shape) and shape.work != "own transaction"
@@ -287,6 +292,7 @@ SAMPLES = [
     sample(HABITS, {"pool": "lazy", "tenant": "aspect routes"}, before="tenant"),
     sample(HABITS, {"tenant": "aspect sets schema"}, before="tenant"),
     sample(HABITS, {"pool": "lazy", "tenant": "work routes"}, before="tenant"),
+    sample(HABITS, {"pool": "lazy", "tenant": "work routes"}, before="tenant", calls=("lock", "lock")),
     sample(HABITS, _GUIDE, **_DEPOSIT, strict=True),
     sample(HABITS, _GUIDE | {"view": "open"} | _LOOKS_UP, **_DEPOSIT),
     sample(HABITS, _GUIDE | _LOOKS_UP, **_DEPOSIT, before="transaction"),

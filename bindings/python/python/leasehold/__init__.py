@@ -14,8 +14,9 @@
 import importlib
 from typing import TYPE_CHECKING
 
-from leasehold._base import Duration, JobLease, LockOptions
+from leasehold._base import JobLease, LockOptions
 from leasehold._db.table import done_table, sweep
+from leasehold._duration import Duration
 from leasehold._fence import fence, fence_table
 from leasehold._idempotent import IdempotentLease, IdempotentOptions
 from leasehold._jobs import JobOptions

@@ -10,11 +10,12 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta, timezone
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypedDict
+from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 from leasehold import _grants, _milliseconds, _native
 from leasehold._blocks import Blocks, exit_method
 from leasehold._db import sqlalchemy_watch
+from leasehold._duration import Duration
 from leasehold._event_loops import check_abandoned_thread, current_task
 from leasehold._keys import KeyUses
 from leasehold._missing_url import MissingUrl, marks_missing_url
@@ -28,12 +29,6 @@ if TYPE_CHECKING:
 
     from leasehold._db.plain_block import PlainBlock
 
-Duration: TypeAlias = str | float | timedelta
-"""Text with a unit such as ``"30s"`` or ``"1h30m"``, a `timedelta`, or a number of seconds.
-
-A number that looks like milliseconds, such as 30000, still means seconds, and logs a warning once for each line.
-`remember` and `at_least` refuse a number unless it is whole hours, such as 86400, because 30 may be meant as days.
-"""
 
 _DEFAULT_TTL = "30s"
 

@@ -20,10 +20,11 @@ from leasehold import (
     _signals,
     _transactions,
 )
-from leasehold._base import Duration, HeldOne
+from leasehold._base import HeldOne
 from leasehold._db.deferred import EndRun
 from leasehold._db.link import refusal
 from leasehold._db.option import Database, for_calls_of
+from leasehold._duration import Duration
 from leasehold._keys import KeyUses
 from leasehold._mistakes import Moment
 from leasehold._names import (

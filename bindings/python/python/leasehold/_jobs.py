@@ -11,9 +11,10 @@ from functools import partial
 from typing import Any, Literal, TypedDict
 
 from leasehold import _grants, _keys, _milliseconds, _native, _options, _origins, _signals
-from leasehold._base import Duration, report_end
+from leasehold._base import report_end
 from leasehold._db.deferred import EndRun
 from leasehold._db.option import Database
+from leasehold._duration import Duration
 from leasehold._event_loops import check_abandoned_thread
 from leasehold._mistakes import report
 from leasehold._names import Name, Named, OfParameters

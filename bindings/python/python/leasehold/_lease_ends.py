@@ -6,9 +6,10 @@ import contextlib
 from collections.abc import Iterator
 
 from leasehold import _base, _grants, _native, _unreleased
-from leasehold._base import Duration, Held
+from leasehold._base import Held
 from leasehold._db import application, plain_block
 from leasehold._db.plain_block import PlainBlock
+from leasehold._duration import Duration
 
 
 def _block_of(lease: Held) -> PlainBlock | None:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from leasehold import _native, aio
-from leasehold._base import Duration, Held
+from leasehold._base import Held
+from leasehold._duration import Duration
 from leasehold._process import start_logging
 from leasehold._sync.client import Client
 from leasehold._sync.wait import wait

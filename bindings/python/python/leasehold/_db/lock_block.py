@@ -8,12 +8,12 @@ from collections.abc import Awaitable, Callable, Iterator
 from typing import Literal, TypeAlias
 
 from leasehold import _grants, _native
-from leasehold._base import Duration
 from leasehold._db.around import Around
 from leasehold._db.kept import KeptLocks, Wait
 from leasehold._db.link import Link
 from leasehold._db.owners import Owner
 from leasehold._db.pause import Pause
+from leasehold._duration import Duration
 from leasehold.errors import Busy
 
 Manner: TypeAlias = Literal["wait", "try", "fail_open"]

@@ -8,7 +8,6 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from leasehold import _milliseconds, _native, _options
-from leasehold._base import Duration
 from leasehold._db import sqlalchemy_watch, versions
 from leasehold._db.async_drivers import Asyncpg, AsyncPsycopg
 from leasehold._db.dbapi import DbApi, driver_of
@@ -17,6 +16,7 @@ from leasehold._db.link import Link, refusal
 from leasehold._db.psycopg import Psycopg
 from leasehold._db.session import link_of_session
 from leasehold._db.sqlalchemy import Core
+from leasehold._duration import Duration
 from leasehold._fence import is_instance
 from leasehold._functions import parameters_of
 from leasehold._names import adapt

@@ -6,11 +6,11 @@ A block is a `with` statement, or the time from `acquire` to `release`.
 from __future__ import annotations
 
 from leasehold import _grants, _native
-from leasehold._base import Duration
 from leasehold._db import application, around, sections, sqlalchemy_watch
 from leasehold._db.around import Around, Keeper
 from leasehold._db.kept import Wait
 from leasehold._db.lock_block import Block, Manner, PauseStep, start
+from leasehold._duration import Duration
 from leasehold._names import Named
 
 

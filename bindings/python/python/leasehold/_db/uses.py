@@ -7,13 +7,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from leasehold import _grants, _native, _origins
-from leasehold._base import Duration
 from leasehold._db import around, owners
 from leasehold._db.kept import release
 from leasehold._db.link import Link, only_logged, refusal
 from leasehold._db.lock_block import Block
 from leasehold._db.option import Database
 from leasehold._db.work import Work
+from leasehold._duration import Duration
 from leasehold._names import Named
 from leasehold.errors import Busy, ConfigError
 from leasehold.info import Skipped

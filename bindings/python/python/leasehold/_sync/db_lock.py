@@ -9,13 +9,13 @@ from types import TracebackType
 from typing import Any, NoReturn, ParamSpec, TypeVar
 
 from leasehold import _native
-from leasehold._base import Duration
 from leasehold._db import owners
 from leasehold._db.blocking import run_blocking
 from leasehold._db.option import Database, for_calls_of
 from leasehold._db.uses import LockUse, OpenBlocks, needs_block, needs_lease
 from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_result
+from leasehold._duration import Duration
 from leasehold._event_loops import check_blocking
 from leasehold._names import Named
 from leasehold._sync.lock import Lock, OptionalLock, _Held

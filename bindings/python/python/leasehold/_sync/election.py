@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from leasehold import _base, _milliseconds, _native, _unreleased
-from leasehold._base import Duration
+from leasehold._duration import Duration
 from leasehold._event_loops import check_blocking
 from leasehold._process import logger
 from leasehold._sync.wait import ends_within, wait

@@ -10,12 +10,12 @@ from collections.abc import Callable, Iterator
 from typing import Any, ParamSpec, TypeVar, cast
 
 from leasehold import _base, _django, _jobs, _milliseconds, _native
-from leasehold._base import Duration
 from leasehold._db.blocking import run_blocking
 from leasehold._db.option import Database, for_calls_of
 from leasehold._db.uses import begin_job, check_not_joined, check_usable, look_for_job, open_job
 from leasehold._db.work import Work
 from leasehold._decorators import check_function, check_marked, check_result
+from leasehold._duration import Duration
 from leasehold._event_loops import check_blocking
 from leasehold._names import Named
 from leasehold._sync.lock import LostEvent

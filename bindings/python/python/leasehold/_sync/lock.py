@@ -8,11 +8,11 @@ from types import TracebackType
 from typing import Generic, NoReturn, ParamSpec, TypeVar, cast
 
 from leasehold import _base, _grants, _lease_ends, _milliseconds, _native, _options, _unreleased
-from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
 from leasehold._db import lock_block, plain_block
 from leasehold._db.blocking import pause_thread, run_blocking, wait_in_thread
 from leasehold._decorators import check_decorated, check_result
+from leasehold._duration import Duration
 from leasehold._event_loops import check_blocking
 from leasehold._names import Named
 from leasehold._sync.wait import ends_within

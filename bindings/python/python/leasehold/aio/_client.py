@@ -7,10 +7,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from leasehold import _base, _jobs, _milliseconds, _native, _options
-from leasehold._base import Duration
 from leasehold._blocks import exit_method
 from leasehold._db.option import Database
 from leasehold._db.uses import check_exclusive
+from leasehold._duration import Duration
 from leasehold._idempotent import IdempotentOptions
 from leasehold._jobs import JobOptions
 from leasehold._missing_url import marks_missing_url, pass_on

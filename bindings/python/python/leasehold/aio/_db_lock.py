@@ -8,12 +8,12 @@ from types import TracebackType
 from typing import Any, NamedTuple, NoReturn, ParamSpec, TypeVar
 
 from leasehold import _native
-from leasehold._base import Duration
 from leasehold._db.link import Link
 from leasehold._db.option import Database, for_calls_of
 from leasehold._db.uses import LockUse, OpenBlocks, needs_block, needs_lease
 from leasehold._db.work import Work
 from leasehold._decorators import check_decorated, check_result
+from leasehold._duration import Duration
 from leasehold._event_loops import check_abandoned_thread
 from leasehold._names import Named
 from leasehold.aio._lock import Lock, OptionalLock, _Held

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Iterator
 from typing import Any
 
 from leasehold import _base, _milliseconds, _native, _signals, _unreleased
-from leasehold._base import Duration
+from leasehold._duration import Duration
 from leasehold._process import logger
 from leasehold.aio._wait import wait
 from leasehold.errors import LeaseholdError, LeaseLost

@@ -7,11 +7,11 @@ from types import TracebackType
 from typing import Any, Generic, Literal, NoReturn, ParamSpec, TypeVar, cast
 
 from leasehold import _base, _grants, _lease_ends, _milliseconds, _native, _options, _unreleased
-from leasehold._base import Duration
 from leasehold._blocks import Blocks, exit_method
 from leasehold._db import lock_block, plain_block
 from leasehold._db.pause import Pause
 from leasehold._decorators import check_decorated, check_result
+from leasehold._duration import Duration
 from leasehold._names import Named
 from leasehold.aio._losses import LossWatcher, OnLost, check_on_lost
 from leasehold.aio._wait import wait as wait_for

@@ -80,7 +80,8 @@ final class LazyRoute {
     }
 
     private Object forward(Object real, Method called, Object[] arguments) throws Throwable {
-        if (Statement.class.isAssignableFrom(called.getReturnType())) {
+        // The claim of inner work comes before that work has chosen its tenant.
+        if (Statement.class.isAssignableFrom(called.getReturnType()) && !Statements.areRunning()) {
             checkOnce();
         }
         try {
