@@ -252,7 +252,7 @@ async def test_a_release_in_a_job_raises_only_with_db(way, caplog):
 
 
 @on("session-sqlite")
-async def test_a_transaction_that_the_work_leaves_open_only_warns(way, caplog):
+async def test_a_transaction_that_the_work_leaves_open_is_no_mistake(way, caplog):
     async def work(lease):
         await way.execute(EFFECT)
         return "paid"
@@ -262,4 +262,4 @@ async def test_a_transaction_that_the_work_leaves_open_only_warns(way, caplog):
     way.db.commit()
     assert await way.perform(key, work) == "paid"
     assert await way.execute("SELECT count(*) FROM effects") == 1
-    assert "LH0542" in caplog.text
+    assert "LH0542" not in caplog.text

@@ -36,7 +36,7 @@ def commit_in_work() -> ConfigError:
     """Returns the error for work that tries to commit."""
     return refusal(
         "work with `db` must not commit its transaction; use `flush()`; Leasehold commits",
-        "remove the commit: the transaction commits after the work",
+        "remove the commit, or replace it with `flush()`: the transaction commits after the work",
     )
 
 

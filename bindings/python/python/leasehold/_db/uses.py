@@ -28,7 +28,10 @@ _LONGEST_IDLE = "24d"
 
 def needs_block(method: str) -> ConfigError:
     """Returns the error for a way to acquire a lock that does not show where its work ends."""
-    return refusal(f"`{method}` does not work with `db`; use a `with` block", "the lock can also be a decorator")
+    return refusal(
+        f"`{method}` does not work with `db`; use a `with` block",
+        "use the lock in a `with` statement, or as a decorator",
+    )
 
 
 def needs_lease() -> ConfigError:
