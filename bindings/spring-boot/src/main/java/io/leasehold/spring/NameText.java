@@ -18,7 +18,8 @@ final class NameText {
 
     static String of(Object value) {
         if (value == null) {
-            throw new IllegalArgumentException("a part of the name or key is null. Refuse a request that lacks it.");
+            throw new IllegalArgumentException(
+                    "a part of the lock's name or of the key is null. Refuse a request that lacks it.");
         }
         String type = value.getClass().getTypeName();
         if (value.getClass().isArray() || value instanceof Iterable && !(value instanceof Path)) {
