@@ -239,7 +239,7 @@ enum Subject {
     Work(Box<Guard>),
     Sweep(Placeholders),
     Lookup { access: RowAccess, found: Arc<OnceLock<Option<Row>>> },
-    JobLookup { access: RowAccess, query: RowQuery, found: Arc<OnceLock<RowState>> },
+    JobLookup { access: RowAccess, query: Box<RowQuery>, found: Arc<OnceLock<RowState>> },
     Forget { access: RowAccess, call: Box<Idempotent> },
 }
 
@@ -336,7 +336,7 @@ impl Transaction {
         dialect: Dialect,
         placeholders: Placeholders,
     ) -> Result<Self> {
-        let query = lookup.query().clone();
+        let query = Box::new(lookup.query().clone());
         let access = query.access(placeholders)?;
         Ok(Self::new(
             dialect,

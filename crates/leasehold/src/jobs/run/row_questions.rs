@@ -62,7 +62,7 @@ pub(crate) struct RowQuery {
 /// A query for whose answer a run waits. If it is dropped, that run gets an error.
 #[derive(Debug)]
 pub(crate) struct Question {
-    pub(crate) query: RowQuery,
+    pub(crate) query: Box<RowQuery>,
     reply: oneshot::Sender<RowState>,
 }
 
@@ -125,7 +125,7 @@ impl RowCheck {
 
     pub(super) async fn ask(&self, query: RowQuery) -> Result<RowState> {
         let (reply, answer) = oneshot::channel();
-        *self.questions.asked.lock().ignore_poison() = Some(Question { query, reply });
+        *self.questions.asked.lock().ignore_poison() = Some(Question { query: Box::new(query), reply });
         let unread =
             |_| ConfigError::new("the job's row in leasehold_done could not be read").code(Code::DATABASE);
         Ok(answer.await.map_err(unread)?)
