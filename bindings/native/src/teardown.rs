@@ -3,7 +3,7 @@
 use crate::worker::Worker;
 use crate::{call, client, db, election, job, kept, lease, log, lookup, password, schedule, scope};
 
-/// Cancels the worker's calls and stops its schedules. Its leases end with their TTL, as if its process had died, because
+/// Cancels the worker's calls and stops its schedules. Its leases end with their TTL or with the process, because
 /// requests that it has sent under them may still be on their way.
 pub fn end_worker(worker: &Worker) {
     log::end_worker(worker);

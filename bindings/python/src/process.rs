@@ -10,7 +10,7 @@ use pyo3::prelude::*;
 
 static KEEP_LEASES: AtomicBool = AtomicBool::new(false);
 
-/// From now on, a lease that is garbage collected is left to its TTL. A thread may still be working under it.
+/// From now on, a lease that is garbage collected is left to the end of the process. A thread may still be working under it.
 #[pyfunction]
 pub(crate) fn keep_leases() {
     KEEP_LEASES.store(true, Ordering::SeqCst);

@@ -1,21 +1,12 @@
-"""The GIL, signals, forks, greenlets and the interpreter's exit."""
+"""The GIL, signals, forks and greenlets."""
 
 import ctypes
-import os
 import signal
 
 import pytest
-from conftest import SHORT, TIMEOUT, is_free, output, until
-
-import leasehold
+from conftest import SHORT, TIMEOUT, output, until
 
 FORKS = {"python": "os.fork", "c": "__import__('ctypes').PyDLL(None).fork"}
-
-
-@pytest.fixture
-def redis_url():
-    """A store in which a lease outlives its process."""
-    return next(url for url in os.environ["LEASEHOLD_TEST_URLS"].split() if url.startswith("redis"))
 
 
 @pytest.mark.full
@@ -137,47 +128,6 @@ def test_a_greenlet_that_waits_lets_the_holder_run(python, patch):
         gevent.joinall([gevent.spawn(work, name) for name in "ab"], raise_error=True)
     """)
     assert output(script) == ["a", "False", "a", "b", "False", "b"]
-
-
-def test_exit_sends_releases(python, redis_url):
-    script = """
-        client = leasehold.connect(URL)
-        kept = client.lock("exit:global", ttl="1h").acquire()
-        client.lock("exit:dropped", ttl="1h").acquire()
-    """
-    assert output(python(script, redis_url)) == []
-    assert leasehold.connect(redis_url).list("exit:") == []
-
-
-def test_exit_leaves_the_lease_of_a_running_thread_and_does_not_wait_for_it(python, redis_url):
-    script = """
-        import threading
-        client = leasehold.connect(URL)
-        lease = client.lock("daemon", ttl="1h").acquire()
-        threading.Thread(target=time.sleep, args=(3600,), daemon=True).start()
-        threading.Thread(target=client.lock("daemon").acquire, daemon=True).start()
-    """
-    assert output(python(script, redis_url)) == []
-    assert not is_free(leasehold.connect(redis_url), "daemon")
-
-
-def test_exit_survives_a_thread_that_was_cancelled_as_uwsgi_does(python):
-    script = """
-        import ctypes, threading
-        libc = ctypes.CDLL(None)
-        threading.stack_size(64 << 20)  # Too large for glibc's cache, so the end of a later thread unmaps it.
-        def run(target):
-            thread = threading.Thread(target=target, daemon=True)
-            thread.start()
-            while os.path.exists(f"/proc/self/task/{thread.native_id}"):
-                time.sleep(0.005)
-        def cancel():
-            threading.stack_size(1 << 20)
-            libc.pthread_exit(None)
-        run(cancel)
-        run(int)
-    """
-    assert output(python(script)) == []
 
 
 def test_a_killed_holder_frees_an_embedded_lock(client, python):

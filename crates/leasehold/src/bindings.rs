@@ -43,7 +43,7 @@ pub use crate::client::shared_read::SharedRead;
 pub use crate::engine::claim::is_unconfirmed;
 pub use crate::engine::shared::paths::Paths;
 pub use crate::engine::thread::descriptors::Epoch;
-pub use crate::engine::thread::exit::flush_before_exit;
+pub use crate::engine::thread::exit::{flush_before_exit, release_before_exit};
 pub use crate::jobs::job::handle::parse_period;
 pub use crate::lease::admin::{
     Broken, Opened, Opening, break_cooldown, break_lease, open_after_break, remove_expired,

@@ -489,6 +489,7 @@ impl Lease {
     /// Returns a ticket with which another client or process can [resume](crate::Leasehold::resume) this
     /// lease. Both may use the lease while both renew it. A release by one frees the lock at once, and the other finds out
     /// only at its next renewal. If that may still be at work, [release with a cooldown](Self::release_with_cooldown) of one TTL.
+    /// For the same reason, the exit of a process does not release a lease that has a ticket.
     ///
     /// # Errors
     ///
@@ -503,6 +504,7 @@ impl Lease {
         let read = move |engine: Rc<Engine>| {
             async move {
                 drop(ops::transfer::persist(&engine, &shared).await);
+                engine.watchdog.update(&shared, |renewal| renewal.has_ticket = true);
                 engine.watchdog.credentials(&shared)
             }
             .boxed_local()

@@ -9,6 +9,7 @@ mod cancelled;
 mod contender;
 mod contention;
 mod critical_section;
+mod exiting;
 mod faults;
 mod handoff;
 mod heartbeat;
@@ -47,6 +48,7 @@ pub(crate) enum Command {
     Contender(contender::Arguments),
     Contention(contention::Arguments),
     CriticalSection(critical_section::Arguments),
+    Exiting(exiting::Arguments),
     Faults(faults::Arguments),
     Handoff(handoff::Arguments),
     Heartbeat(heartbeat::Arguments),
@@ -82,6 +84,7 @@ impl Command {
             Self::Contender(arguments) => contender::run(arguments).report(),
             Self::Contention(arguments) => contention::run(arguments).report(),
             Self::CriticalSection(arguments) => critical_section::run(arguments).report(),
+            Self::Exiting(arguments) => exiting::run(arguments).report(),
             Self::Faults(arguments) => faults::run(arguments).report(),
             Self::Handoff(arguments) => handoff::run(arguments).report(),
             Self::Heartbeat(arguments) => heartbeat::run(arguments).report(),

@@ -51,7 +51,7 @@ impl Bell {
     }
 }
 
-/// Pauses the stores during a fork. The engine's own exit handler sends the pending releases.
+/// Pauses the stores during a fork. The engine's own exit handler sends the last releases.
 pub(crate) fn register_hooks() -> io::Result<()> {
     extern "C" fn prepare() {
         // This forgets the stores whose descriptors have been closed, which must not be paused.

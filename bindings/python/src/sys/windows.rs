@@ -31,14 +31,14 @@ impl Bell {
     }
 }
 
-/// Sends the pending releases when the interpreter ends. Windows ends the engine's threads before a library's own exit
+/// Sends the last releases when the interpreter ends. Windows ends the engine's threads before a library's own exit
 /// handler runs, and Python's `atexit` runs before the leases in global variables are dropped.
 pub(crate) fn register_hooks() -> io::Result<()> {
-    extern "C" fn flush() {
-        _ = std::panic::catch_unwind(leasehold::bindings::flush_before_exit);
+    extern "C" fn release() {
+        _ = std::panic::catch_unwind(leasehold::bindings::release_before_exit);
     }
     // SAFETY: the hook does not unwind or use Python, which never unloads an extension module.
-    match unsafe { pyo3::ffi::Py_AtExit(Some(flush)) } {
+    match unsafe { pyo3::ffi::Py_AtExit(Some(release)) } {
         0 => Ok(()),
         _ => Err(io::Error::other("the interpreter has no room for another exit hook")),
     }

@@ -200,7 +200,7 @@ impl Builder {
         self
     }
 
-    /// Lets leases outlive this process, on stores that otherwise free them when the process exits.
+    /// Lets leases outlive this process. Otherwise its exit ends them.
     ///
     /// Use this in a program that acquires a lease for another process and then exits. The lease expires
     /// after its TTL unless another process resumes it.
@@ -369,7 +369,7 @@ impl Builder {
             program,
             observers,
             clock,
-            detached: _,
+            detached,
             few_connections: _,
             on_local_set,
             idle,
@@ -398,6 +398,7 @@ impl Builder {
             timeout,
             is_timeout_explicit,
             is_strict,
+            is_detached: detached,
             enclosing: Enclosing::read(&variables),
             events: Dispatcher::new(observers, on_local_set || idle.is_some()),
             inbox: Default::default(),

@@ -48,6 +48,8 @@ pub(crate) struct Shared {
     pub(crate) is_timeout_explicit: bool,
     /// Whether a mistake in the program is an error.
     pub(crate) is_strict: bool,
+    /// Whether the client's leases outlive its process.
+    pub(crate) is_detached: bool,
     pub(crate) enclosing: Enclosing,
     pub(crate) events: Dispatcher,
     pub(crate) claims: ClaimFactory,

@@ -281,6 +281,21 @@ impl Watchdog {
         leases.collect()
     }
 
+    /// Returns the leases for which `wanted` is true, also those that are lost, and stops their handoffs.
+    pub(crate) fn final_holders(
+        &self,
+        wanted: impl Fn(&LeaseInner, &RenewalState) -> bool,
+    ) -> Vec<Arc<LeaseInner>> {
+        let mut found = Vec::new();
+        for (_, entry) in &mut self.inner.borrow_mut().entries {
+            if wanted(&entry.lease, &entry.renewal) {
+                entry.stop_handoffs(&self.queues);
+                found.push(entry.lease.clone());
+            }
+        }
+        found
+    }
+
     /// Unregisters a lease. The result of any renewal in flight is ignored.
     pub(crate) fn remove(&self, lease: &LeaseInner) -> Option<RenewalState> {
         let mut inner = self.inner.borrow_mut();

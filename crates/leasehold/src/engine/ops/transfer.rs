@@ -25,7 +25,8 @@ pub(crate) async fn adopt(engine: &Rc<Engine>, claim: Claim, tenure: Tenure) -> 
     let limits = Limits { grace: options::default_grace(validity.ttl), max_hold: None };
     let terms = engine.shared.claims.terms(claim, limits, &tenure.note);
     let lease = LeaseInner::adopted(claim.name.clone(), terms, &tenure, validity.until());
-    let renewal = RenewalState { record: Record::Missing, ..RenewalState::begun(claim, validity) };
+    let renewal =
+        RenewalState { record: Record::Missing, has_ticket: true, ..RenewalState::begun(claim, validity) };
     engine.watchdog.add(lease.clone(), renewal);
     Ok(lease)
 }

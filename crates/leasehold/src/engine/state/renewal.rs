@@ -28,6 +28,8 @@ pub(crate) struct RenewalState {
     pub(crate) occupies_name: bool,
     /// Whether the lease is being handed over, so that another owner may take it at any time.
     pub(crate) transferring: bool,
+    /// Whether a ticket for the lease exists, so that another process may be working under it.
+    pub(crate) has_ticket: bool,
 }
 
 impl RenewalState {
@@ -44,6 +46,7 @@ impl RenewalState {
             failures: 0,
             occupies_name: false,
             transferring: false,
+            has_ticket: false,
         }
     }
 }

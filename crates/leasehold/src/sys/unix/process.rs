@@ -68,6 +68,35 @@ pub(crate) fn at_exit(handler: extern "C" fn()) {
     unsafe { libc::atexit(handler) };
 }
 
+/// Makes a normal exit call `handler` after all other exit handlers. Call it once.
+///
+/// `atexit` would run it before those that were registered earlier, such as the one in which uWSGI shuts Python down.
+#[cfg(all(target_os = "linux", not(leasehold_portable)))]
+pub(crate) fn after_exit_handlers(handler: extern "C" fn()) {
+    static HANDLER: OnceLock<extern "C" fn()> = OnceLock::new();
+
+    extern "C" fn call_handler() {
+        if let Some(handler) = HANDLER.get() {
+            handler();
+        }
+    }
+
+    // SAFETY: the section holds functions without arguments, which the C library calls after the exit handlers, and this
+    // one does not unwind. The lowest number runs last, and 101 is the lowest that programs may use.
+    #[used]
+    #[unsafe(link_section = ".fini_array.00101")]
+    static DESTRUCTOR: extern "C" fn() = call_handler;
+
+    HANDLER.get_or_init(|| handler);
+}
+
+/// Makes a normal exit call `handler` after the exit handlers that are registered later. The shutdown hooks of Python, Java
+/// and Node.js run before all of them.
+#[cfg(not(all(target_os = "linux", not(leasehold_portable))))]
+pub(crate) fn after_exit_handlers(handler: extern "C" fn()) {
+    at_exit(handler);
+}
+
 /// A descriptor that nothing uses, and the file behind it.
 #[derive(Debug)]
 pub(crate) struct Witness(OwnedFd, Stat);

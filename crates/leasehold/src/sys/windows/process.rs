@@ -39,6 +39,11 @@ pub(crate) fn at_exit(handler: extern "C" fn()) {
     }
 }
 
+/// Like [`at_exit`], which calls `handler` after the exit handlers that are registered later.
+pub(crate) fn after_exit_handlers(handler: extern "C" fn()) {
+    at_exit(handler);
+}
+
 /// Windows programs do not close handles that are not theirs, so there is nothing to watch.
 #[derive(Debug)]
 pub(crate) enum Witness {}

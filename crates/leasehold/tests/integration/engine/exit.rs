@@ -4,8 +4,9 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold::bindings::{flush_before_exit, release_before_exit};
 use leasehold::sim::{FaultStore, InjectedFault};
-use leasehold::{Event, Leasehold, MemoryStore, Observer, Op};
+use leasehold::{Clock, Event, Leasehold, LostReason, MemoryStore, Observer, Op};
 
 use crate::support::ms;
 
@@ -17,7 +18,7 @@ fn in_child(test: &str, scenario: impl AsyncFnOnce()) -> String {
         smol::block_on(scenario());
         // On Windows, only a return from `main` runs the exit handlers.
         if cfg!(windows) {
-            leasehold::bindings::flush_before_exit();
+            release_before_exit();
         }
         std::process::exit(0);
     }
@@ -47,9 +48,19 @@ fn client(release: InjectedFault) -> Leasehold {
         .store(Arc::new(wire))
 }
 
+/// Returns a store whose clock stands still, so that a cooldown keeps its whole length.
+fn frozen_store() -> Arc<MemoryStore> {
+    Arc::new(MemoryStore::with_clock(Clock::frozen()))
+}
+
+fn clients() -> (Leasehold, Leasehold) {
+    let store = frozen_store();
+    (Leasehold::builder().store(store.clone()), Leasehold::builder().store(store))
+}
+
 #[test]
-fn exit_waits_for_dropped_leases_and_leaves_held_ones() {
-    let output = in_child("engine::exit::exit_waits_for_dropped_leases_and_leaves_held_ones", async || {
+fn exit_waits_for_dropped_and_held_leases() {
+    let output = in_child("engine::exit::exit_waits_for_dropped_and_held_leases", async || {
         let alive = client(InjectedFault::Late(ms(100)));
         let dropped = client(InjectedFault::Late(ms(200)));
         std::mem::forget(alive.lock("held").acquire().await.unwrap());
@@ -57,13 +68,92 @@ fn exit_waits_for_dropped_leases_and_leaves_held_ones() {
         drop(dropped.lock("two").acquire().await.unwrap());
     });
     assert!(output.contains("released one") && output.contains("released two"), "{output}");
-    assert!(!output.contains("released held"), "{output}");
+    assert!(output.contains("released held"), "{output}");
+}
+
+async fn is_held(client: &Leasehold, name: &str) -> bool {
+    !client.inspect(name).await.unwrap().holders.is_empty()
+}
+
+/// Returns the seconds that are left of a lock's cooldown, rounded up, and its note.
+async fn cooldown(client: &Leasehold, name: &str) -> Option<(u128, Option<String>)> {
+    let cooldown = client.inspect(name).await.unwrap().closed?;
+    Some((cooldown.left.as_millis().div_ceil(1000), cooldown.note.text().map(str::to_owned)))
+}
+
+#[test]
+fn only_the_last_stage_of_an_exit_releases_a_held_lease() {
+    in_child("engine::exit::only_the_last_stage_of_an_exit_releases_a_held_lease", async || {
+        let (client, other) = clients();
+        let lease = client.lock("lock").acquire().await.unwrap();
+        let set = client.lock_all(["a", "b"]).acquire().await.unwrap();
+        let term = client.election("term").campaign().await.unwrap();
+        flush_before_exit();
+        assert!(lease.check().is_ok() && is_held(&other, "lock").await);
+
+        release_before_exit();
+        assert_eq!(lease.check().unwrap_err().reason, LostReason::Released);
+        assert!(set.check().is_err() && term.check().is_err());
+        // The holder's own release must not open the lock.
+        lease.release().await.unwrap_err();
+        for name in ["lock", "a", "b", "term"] {
+            assert!(!is_held(&other, name).await, "{name}");
+            assert_eq!(cooldown(&other, name).await, Some((3, Some("its holder has exited".into()))));
+        }
+    });
+}
+
+#[test]
+fn exit_keeps_a_longer_lock_delay_or_at_least() {
+    in_child("engine::exit::exit_keeps_a_longer_lock_delay_or_at_least", async || {
+        let (client, other) = clients();
+        let _leases = [
+            client.lock("delay").lock_delay(ms(60_000)).acquire().await.unwrap(),
+            client.lock("short-delay").lock_delay(ms(1000)).acquire().await.unwrap(),
+            client.lock("at-least").at_least(ms(600_000)).acquire().await.unwrap(),
+        ];
+        release_before_exit();
+        assert_eq!(cooldown(&other, "delay").await.unwrap().0, 60);
+        assert_eq!(cooldown(&other, "short-delay").await.unwrap().0, 3);
+        let (left, note) = cooldown(&other, "at-least").await.unwrap();
+        assert!((570..=600).contains(&left) && note.is_none(), "{left} {note:?}");
+    });
+}
+
+#[test]
+fn exit_leaves_leases_that_are_shared_or_outlive_the_process() {
+    in_child("engine::exit::exit_leaves_leases_that_are_shared_or_outlive_the_process", async || {
+        let store = frozen_store();
+        let client = Leasehold::builder().store(store.clone());
+        let resumer = Leasehold::builder().store(store.clone());
+        let detached = Leasehold::builder().detached().store(store);
+        let with_ticket = client.lock("ticket").acquire().await.unwrap();
+        let resumed = resumer.resume(with_ticket.ticket().await.unwrap()).await.unwrap();
+        let _handed_over = client.lock("handed-over").acquire().await.unwrap().hand_over().await.unwrap();
+        client.lock("kept").acquire().await.unwrap().keep();
+        let leases = [
+            with_ticket,
+            resumed,
+            client.semaphore("permit", 2).acquire().await.unwrap(),
+            client.rwlock("reader").read().acquire().await.unwrap(),
+            client.lock("anchored").anchored().acquire().await.unwrap(),
+            client.lock("short").ttl(ms(3000)).acquire().await.unwrap(),
+            detached.lock("detached").acquire().await.unwrap(),
+        ];
+        release_before_exit();
+        for name in leases.iter().map(|lease| lease.name().as_str()).chain(["handed-over", "kept"]) {
+            assert!(is_held(&client, name).await, "{name}");
+            assert_eq!(cooldown(&client, name).await, None, "{name}");
+        }
+    });
 }
 
 #[test]
 fn exit_does_not_wait_out_a_silent_store() {
     let output = in_child("engine::exit::exit_does_not_wait_out_a_silent_store", async || {
-        drop(client(InjectedFault::Silent).lock("x").acquire().await.unwrap());
+        let client = client(InjectedFault::Silent);
+        drop(client.lock("dropped").acquire().await.unwrap());
+        std::mem::forget(client.lock("held").acquire().await.unwrap());
         println!("exiting");
     });
     assert!(output.contains("exiting") && !output.contains("released"), "{output}");
@@ -74,7 +164,6 @@ fn exit_does_not_wait_out_a_silent_store() {
 #[expect(unsafe_code, reason = "std has no fork")]
 fn forked_child_sees_its_leases_as_lost() {
     use futures_util::FutureExt;
-    use leasehold::LostReason;
 
     let output = in_child("engine::exit::forked_child_sees_its_leases_as_lost", async || {
         let client = Leasehold::memory();

@@ -327,7 +327,7 @@ public final class Job {
      * ends.
      *
      * <p>Outside a schedule, a run that is in progress when the JVM exits writes no record, even after
-     * {@code System.exit(0)}. The job is not marked as done, and its lock ends with the TTL.
+     * {@code System.exit(0)}. The job is not marked as done, and its lock is free 3 s after the exit.
      *
      * @param <T> the type of the job's result
      * @param <E> the type of its checked exception

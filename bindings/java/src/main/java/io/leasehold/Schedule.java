@@ -122,7 +122,7 @@ public final class Schedule implements AutoCloseable {
         for (Schedule schedule : others) {
             if (!schedule.endsBy(limit)) {
                 Logs.warn("the job " + schedule.name + " is still running after its interrupt; if the JVM exits now,"
-                        + " another host takes over when its lease has expired");
+                        + " another host takes over");
             }
         }
     }
