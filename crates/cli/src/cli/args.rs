@@ -10,7 +10,7 @@ use crate::commands::bench::{BENCH_HELP, BenchArgs};
 use crate::commands::break_lease::{BREAK_HELP, BreakArgs};
 use crate::commands::check::{CHECK_HELP, CheckArgs};
 use crate::commands::config::ConfigArgs;
-use crate::commands::cron::{CRON_HELP, CronArgs};
+use crate::commands::cron::{CRON_HELP, CronArgs, reboot};
 use crate::commands::doctor::{DOCTOR_HELP, DoctorArgs};
 use crate::commands::explain::ExplainArgs;
 use crate::commands::forget::{FORGET_HELP, ForgetArgs};
@@ -112,6 +112,9 @@ pub(crate) enum Command {
     /// The background renewer of --while-pid (internal)
     #[command(hide = true)]
     Keeper(KeeperArgs),
+    /// The supervisor of a crontab's @reboot line (internal)
+    #[command(hide = true, name = reboot::supervisor::SUBCOMMAND)]
+    RebootLine(reboot::supervisor::RebootArgs),
     /// Block new runs for a while, such as for maintenance
     #[command(after_help = PAUSE_HELP)]
     Pause(PauseArgs),

@@ -98,6 +98,7 @@ fn dispatch(cli: Cli, argv: &[OsString], printer: Printer) -> Result<u8, Failure
         Command::Config(args) => config::config(args, &global, printer),
         Command::Run(args) => block_on(run::run(*args, &global, argv, printer)),
         Command::Cron(args) => block_on(cron::cron(args, &global, usage::parse_run, printer)),
+        Command::RebootLine(args) => block_on(cron::reboot::supervisor::run(args, printer)),
         Command::Lead(args) => block_on(lead::lead(*args, &global, argv, printer)),
         Command::Acquire(args) => block_on(acquire::acquire(args, &global, printer)),
         Command::Try(args) => block_on(acquire::try_acquire(args, &global, printer)),

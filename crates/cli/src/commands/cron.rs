@@ -15,6 +15,7 @@ mod name_flag;
 mod names;
 mod new_jobs;
 mod plain;
+pub(crate) mod reboot;
 mod reload;
 mod scheduled;
 mod stores;
@@ -41,6 +42,7 @@ pub(crate) const CRON_HELP: &str = "\
 Start it with the same --name and file on every host. Each firing succeeds once: the other hosts
 stand by, and take over a run that dies. A line runs under the file's SHELL, and a comment above it
 may give it a name and flags of `leasehold run`. A line may also be a `leasehold run` itself.
+An @reboot line runs at each scheduler's start, without a lock, and stops with that scheduler.
 SIGHUP reloads the file. SIGTERM stops the running jobs and exits with 0.
 
 Example:

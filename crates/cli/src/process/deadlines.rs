@@ -5,7 +5,7 @@ use std::time::Duration;
 pub(crate) use leasehold::StopDeadlines;
 
 /// Upper limit of the default grace period.
-const MAX_DEFAULT_GRACE: Duration = Duration::from_secs(10);
+pub(crate) const MAX_DEFAULT_GRACE: Duration = Duration::from_secs(10);
 /// Maximum cleanup time for a command whose lease is already lost.
 pub(crate) const GRACE_AFTER_LOSS: Duration = Duration::from_secs(2);
 

@@ -18,6 +18,7 @@ mod takeover;
 pub(crate) mod tracking;
 mod tree;
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
@@ -228,6 +229,13 @@ pub(crate) fn signal_group(command: Pid, guard: Option<Pid>, adopted: bool, sign
 pub(crate) fn signal_tree(guard: Option<Pid>, adopted: bool, signal: rustix::process::Signal) {
     let below = if adopted { Some(getpid()) } else { guard };
     tree::Roots { below, command: None, except: guard }.signal(signal);
+}
+
+/// Sends SIGTERM to the groups of the command and of its orphans, except to those in `signalled`, and adds them to that.
+pub(crate) fn terminate_top_groups(guard: Option<Pid>, adopted: bool, signalled: &mut BTreeSet<i32>) {
+    let below = if adopted { Some(getpid()) } else { guard };
+    let roots = tree::Roots { below, command: None, except: guard };
+    roots.signal_top_groups(rustix::process::Signal::TERM, signalled);
 }
 
 /// Without a subreaper, returns a request that names the processes which a signal for their parents could make the guard

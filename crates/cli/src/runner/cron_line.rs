@@ -16,12 +16,12 @@ pub(crate) const DIRECTORY_VARIABLE: &str = "LEASEHOLD_FIRING_DIRECTORY";
 const DETACHING_PROGRAMS: [&str; 4] = ["screen", "setsid", "start-stop-daemon", "tmux"];
 
 /// Returns the shell for `-c`.
-pub(super) fn shell(is_scheduled: bool) -> OsString {
-    std::env::var_os(SHELL_VARIABLE).filter(|_| is_scheduled).unwrap_or_else(|| DEFAULT_SHELL.into())
+pub(super) fn shell() -> OsString {
+    std::env::var_os(SHELL_VARIABLE).unwrap_or_else(|| DEFAULT_SHELL.into())
 }
 
 /// Returns the changes to the command's environment.
-pub(super) fn for_command(is_scheduled: bool) -> impl Iterator<Item = (&'static str, Option<String>)> {
+pub(crate) fn for_command(is_scheduled: bool) -> impl Iterator<Item = (&'static str, Option<String>)> {
     let directory = std::env::var(DIRECTORY_VARIABLE).ok().filter(|_| is_scheduled);
     let removed = [(SHELL_VARIABLE, None), (DIRECTORY_VARIABLE, None), (NOTE_VARIABLE, None)];
     removed.into_iter().chain(directory.map(|directory| ("PWD", Some(directory))))

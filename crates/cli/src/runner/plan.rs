@@ -162,7 +162,7 @@ impl Plan {
             ..
         } = rules.clone();
         let command = match shell {
-            Some(line) => vec![cron_line::shell(options.firing.is_some()), "-c".into(), line],
+            Some(line) => vec![cron_line::shell(), "-c".into(), line],
             None => command,
         };
         let ttl = checked_ttl(flag(ttl, "--ttl").or(file_ttl), options.scheduled_ttl)?;

@@ -7,6 +7,7 @@ mod no_terminal;
 mod output;
 mod plain_lines;
 mod races;
+mod reboot;
 #[cfg(not(leasehold_portable))]
 mod script_steps;
 mod signal_scope;

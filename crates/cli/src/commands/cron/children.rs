@@ -1,13 +1,14 @@
-//! The running `leasehold run` processes of a scheduler.
+//! The running processes of a scheduler: a `leasehold run` for each job, and a supervisor for each `@reboot` line.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use std::process::Child;
+use std::process::{Child, Command};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,8 @@ use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::entry::Entry;
+use super::line::LineCommand;
+use super::reboot::{RebootLine, supervisor};
 use crate::output::exit;
 use crate::output::printer::Printer;
 use crate::process::guard::orphans;
@@ -41,6 +44,14 @@ struct Running {
     exit_code: oneshot::Sender<u8>,
 }
 
+/// The supervisor of an `@reboot` line. It takes no turn, because a daemon would never give that back.
+struct Supervisor {
+    child: Child,
+    title: String,
+    /// It stops its line when this is closed.
+    _socket: UnixStream,
+}
+
 /// A file's inode, and when it was modified.
 type FileVersion = (u64, i64, i64);
 
@@ -56,6 +67,7 @@ pub(super) struct Children {
     version: Option<FileVersion>,
     turns: Arc<Semaphore>,
     running: RefCell<HashMap<Pid, Running>>,
+    supervisors: RefCell<HashMap<Pid, Supervisor>>,
     /// The jobs of the current table.
     scheduled: RefCell<BTreeSet<LockName>>,
     has_warned: Cell<bool>,
@@ -71,6 +83,7 @@ impl Children {
             program,
             turns,
             running: RefCell::default(),
+            supervisors: RefCell::default(),
             scheduled: RefCell::default(),
             has_warned: Cell::default(),
             printer,
@@ -116,17 +129,8 @@ impl Children {
         firing: &Firing,
         turn: Turn,
     ) -> io::Result<(u32, oneshot::Receiver<u8>)> {
-        let verbosity = if self.printer.level < 0 { "-q" } else { "-v" };
-        let flags = vec![verbosity; self.printer.level.unsigned_abs().into()];
-        // An upgrade may have removed the folder of this version.
-        let program = if self.program.exists() { self.program.clone() } else { os::removed_executable() };
-        let mut process = entry.command.process(&program, &flags)?;
+        let mut process = self.process(&entry.command)?;
         process.env(FIRING_VARIABLE, serde_json::to_string(firing)?);
-        for name in systemd::VARIABLES {
-            process.env_remove(name);
-        }
-        // In a group of its own, it gets a Ctrl-C once, from the scheduler.
-        process.process_group(0);
         let (child, note) = if self.may_take_note() {
             let (child, note) = FailureNote::spawn(&mut process)?;
             (child, Some(note))
@@ -143,6 +147,29 @@ impl Children {
         let running = Running { child, job, title, note, turn: Some(turn), exit_code: sender };
         self.running.borrow_mut().insert(pid, running);
         Ok((id, exited))
+    }
+
+    /// Starts the supervisor of an `@reboot` line.
+    pub(super) fn start_reboot_line(&self, line: &RebootLine) -> io::Result<()> {
+        let (child, socket) = supervisor::spawn(&mut self.process(&line.command)?)?;
+        let pid = ffi::pid_of(&child).ok_or(io::ErrorKind::NotFound)?;
+        let supervisor = Supervisor { child, title: line.title.clone(), _socket: socket };
+        self.supervisors.borrow_mut().insert(pid, supervisor);
+        Ok(())
+    }
+
+    fn process(&self, command: &LineCommand) -> io::Result<Command> {
+        let verbosity = if self.printer.level < 0 { "-q" } else { "-v" };
+        let flags = vec![verbosity; self.printer.level.unsigned_abs().into()];
+        // An upgrade may have removed the folder of this version.
+        let program = if self.program.exists() { self.program.clone() } else { os::removed_executable() };
+        let mut process = command.process(&program, &flags)?;
+        for name in systemd::VARIABLES {
+            process.env_remove(name);
+        }
+        // In a group of its own, it gets a Ctrl-C once, from the scheduler.
+        process.process_group(0);
+        Ok(process)
     }
 
     /// Returns whether the next run gets a socket for its note. Without one, it logs the note itself.
@@ -177,11 +204,20 @@ impl Children {
                 run.turn = None;
             }
         }
-        orphans::reap_as_init(&running.keys().copied().collect::<Vec<_>>());
+        let mut supervisors = self.supervisors.borrow_mut();
+        let exited = supervisors.extract_if(|_, it| !matches!(it.child.try_wait(), Ok(None)));
+        for (_, Supervisor { mut child, title, .. }) in exited {
+            // It has logged a failure of the line itself. A stop may have come before it could catch signals.
+            let code = child.wait().map_or(exit::BUG, exit::from_status);
+            if code != exit::OK && code != exit::signalled(libc::SIGTERM) {
+                self.printer.warn(format_args!("{title}: its supervisor ended with exit code {code}"));
+            }
+        }
+        orphans::reap_as_init(&running.keys().chain(supervisors.keys()).copied().collect::<Vec<_>>());
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.running.borrow().is_empty()
+        self.running.borrow().is_empty() && self.supervisors.borrow().is_empty()
     }
 
     /// Returns whether the work of any run is not over.
@@ -189,11 +225,14 @@ impl Children {
         self.running.borrow().values().any(|run| run.turn.is_some())
     }
 
-    /// Sends a signal to each `run`, which passes it on to its command.
+    /// Sends a signal to each `run`, which passes it on to its command. An `@reboot` line always gets SIGTERM.
     pub(super) fn forward(&self, signal: Signal) {
         for pid in self.running.borrow().keys() {
             // It has not been reaped, so its pid is still its own.
             let _ = kill_process(*pid, signal);
+        }
+        for pid in self.supervisors.borrow().keys() {
+            let _ = kill_process(*pid, Signal::TERM);
         }
     }
 }

@@ -16,7 +16,7 @@ use leasehold::jobs::schedule::Firings;
 
 use super::comment::{Arguments, Comment};
 use super::line::{self, Parts};
-use super::{Parser, plain};
+use super::{Parser, plain, reboot};
 use crate::context::crontab::{self, Problem, problem};
 
 /// A remark that is a job's line without its `#`.
@@ -73,7 +73,9 @@ fn job<'a>(line: &'a str, user: Option<&str>) -> Option<Parts<'a>> {
         return None;
     }
     let parts = line::split(line, user).ok()?;
-    Firings::of_crontab(parts.schedule, &"UTC".parse::<Zone>().ok()?).ok()?;
+    if parts.schedule != reboot::SCHEDULE {
+        Firings::of_crontab(parts.schedule, &"UTC".parse::<Zone>().ok()?).ok()?;
+    }
     Some(parts)
 }
 
@@ -86,6 +88,9 @@ impl CommentedLine<'_> {
     /// Returns the words after `leasehold` of the `run` that the line stood for, if it had a name. No shell sees a remark, so
     /// its variables stay unexpanded.
     pub(super) fn run_words(&self, parser: Parser) -> Option<Vec<String>> {
+        if self.parts.schedule == reboot::SCHEDULE {
+            return None;
+        }
         if plain::has_run(&self.parts.script, parser) {
             let words = &self.parts.script.commands.first()?.words;
             let program = words.iter().position(crontab::is_program)?;

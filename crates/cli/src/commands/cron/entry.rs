@@ -4,12 +4,14 @@ use leasehold::LockName;
 use leasehold::jobs::schedule::ScheduledJob;
 
 use super::line::{self, LineCommand};
+use super::reboot::RebootLine;
 use super::stores::Target;
 
 /// What a file has.
 #[derive(Debug)]
 pub(super) struct Crontab {
     pub(super) entries: Vec<Entry>,
+    pub(super) reboot_lines: Vec<RebootLine>,
     /// The named jobs that have only commented-out lines.
     pub(super) commented_out: Vec<CommentedJob>,
 }

@@ -168,7 +168,7 @@ fn not_a_run(words: &[Word]) -> Problem {
     }
 }
 
-fn needs_shell(word: &Word) -> bool {
+pub(super) fn needs_shell(word: &Word) -> bool {
     word.has_expansion || word.has_pattern
 }
 

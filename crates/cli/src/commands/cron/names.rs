@@ -102,7 +102,7 @@ pub(super) fn is_safe(name: &str) -> bool {
 }
 
 /// Returns `None` wherever a word might be an argument, which may hold a password.
-fn program_name(script: &Script) -> Option<&str> {
+pub(super) fn program_name(script: &Script) -> Option<&str> {
     for command in script.commands.iter().filter(|command| !command.words.is_empty()) {
         let program =
             command.words.iter().find(|word| crontab::assignment(word).is_none() && word.text != "{");

@@ -66,10 +66,21 @@ pub(super) fn command(
     flags: Vec<String>,
     variables: &Variables,
 ) -> LineCommand {
-    let shell = line::shell_of(variables);
+    let start = ["run".to_owned(), name];
+    let end = std::iter::once("--".to_owned()).chain(shell_command(&parts.text, variables));
+    let words = start.into_iter().chain(flags).chain(end).map(|text| Word { text, ..Word::default() });
+    LineCommand::plain(words.collect(), parts.input.clone(), with_cron_variables(variables))
+}
+
+/// Returns the program and the arguments with which cron runs the text of a line.
+pub(super) fn shell_command(text: &str, variables: &Variables) -> [String; 3] {
+    [line::shell_of(variables), "-c".to_owned(), text.replace(r"\\", r"\")]
+}
+
+/// Adds the three variables that cron sets.
+pub(super) fn with_cron_variables(variables: &Variables) -> Variables {
     let mut variables = variables.clone();
-    // Cron sets these three.
-    variables.set_own("SHELL", shell.clone());
+    variables.set_own("SHELL", line::shell_of(&variables));
     if variables.get_or_inherited("LOGNAME").is_none() {
         variables.set_own("LOGNAME", leasehold::bindings::user_name());
     }
@@ -77,10 +88,7 @@ pub(super) fn command(
         let home = std::env::home_dir().and_then(|home| home.into_os_string().into_string().ok());
         variables.set_own("HOME", home.unwrap_or_else(|| "/".to_owned()));
     }
-    let start = ["run".to_owned(), name];
-    let end = ["--".to_owned(), shell, "-c".to_owned(), parts.text.replace(r"\\", r"\")];
-    let words = start.into_iter().chain(flags).chain(end).map(|text| Word { text, ..Word::default() });
-    LineCommand::plain(words.collect(), parts.input.clone(), variables)
+    variables
 }
 
 /// Refuses a line that cannot be what its author meant. Otherwise returns its warnings.

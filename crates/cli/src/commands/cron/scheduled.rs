@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use super::children::Children;
 use super::entry::{CommentedJob, Crontab, Entry};
 use super::location::{Line, Location, Share};
+use super::reboot::RebootLine;
 use super::stores::Stores;
 use super::table::Source;
 use super::{new_jobs, plain};
@@ -37,6 +38,8 @@ pub(super) struct Scheduled {
     entries: Vec<Rc<Entry>>,
     /// The names that the last load has found commented out.
     commented_out: BTreeSet<LockName>,
+    /// The `@reboot` lines of the first load, which are the only ones to run.
+    reboot_lines: Vec<RebootLine>,
     has_loaded: bool,
     has_had_plain_line: bool,
 }
@@ -53,6 +56,7 @@ impl Scheduled {
             last_tasks: JoinSet::new(),
             entries: Vec::new(),
             commented_out: BTreeSet::new(),
+            reboot_lines: Vec::new(),
             has_loaded: false,
             has_had_plain_line: false,
         }
@@ -61,7 +65,8 @@ impl Scheduled {
     /// Replaces the lines with those of the file. If that fails, nothing has changed.
     pub(super) async fn load(&mut self, source: &Source, text: &str) -> Result<(), Failure> {
         let began = Clock::system().wall_micros();
-        let Crontab { entries, commented_out } = source.load(Some(&self.name), text, self.printer)?;
+        let Crontab { entries, reboot_lines, commented_out } =
+            source.load(Some(&self.name), text, self.printer)?;
         let entries: Vec<_> = entries.into_iter().map(Rc::new).collect();
         self.stores = self.connect(&entries, &commented_out).await?;
         let occasion = if entries.is_empty() {
@@ -75,8 +80,16 @@ impl Scheduled {
         let now = if self.has_loaded { Clock::system().wall_micros() } else { began };
         self.replace(self.shares(&entries, &commented_out), occasion, now);
         self.children.set_scheduled(entries.iter().map(|entry| entry.job.name.clone()).collect());
-        self.has_loaded = true;
         self.announce_edits(source, &entries, &commented_out);
+        if entries.is_empty() && reboot_lines.is_empty() {
+            self.printer.warn(source.no_job());
+        }
+        if self.has_loaded {
+            self.announce_new_reboot_lines(&reboot_lines);
+        } else {
+            self.start_reboot_lines(reboot_lines);
+        }
+        self.has_loaded = true;
         self.announce(source, &entries);
         self.entries = entries;
         self.commented_out = names_of(&commented_out);
@@ -147,6 +160,23 @@ impl Scheduled {
         }
     }
 
+    fn start_reboot_lines(&mut self, lines: Vec<RebootLine>) {
+        for line in &lines {
+            self.printer.notice("", format_args!("starting {} on this host", line.title));
+            if let Err(error) = self.children.start_reboot_line(line) {
+                self.printer.warn(format_args!("{} cannot start: {error}", line.title));
+            }
+        }
+        self.reboot_lines = lines;
+    }
+
+    fn announce_new_reboot_lines(&self, lines: &[RebootLine]) {
+        let started: BTreeSet<_> = self.reboot_lines.iter().map(|line| &line.work).collect();
+        for line in lines.iter().filter(|line| !started.contains(&line.work)) {
+            self.printer.notice("", format_args!("{} runs only at the scheduler's next start", line.title));
+        }
+    }
+
     /// Warns of the new jobs since the last load, and says what to do about the jobs that no keeper retires.
     fn announce_edits(&self, source: &Source, entries: &[Rc<Entry>], commented_out: &[CommentedJob]) {
         let printer = self.printer;
@@ -175,9 +205,6 @@ impl Scheduled {
 
     fn announce(&mut self, source: &Source, entries: &[Rc<Entry>]) {
         let printer = self.printer;
-        if entries.is_empty() {
-            printer.warn(source.no_job());
-        }
         if !self.has_had_plain_line && entries.iter().any(|entry| entry.command.is_plain) {
             self.has_had_plain_line = true;
             printer.notice("", plain::NOTICE);

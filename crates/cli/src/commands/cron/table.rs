@@ -20,6 +20,7 @@ use super::entry::{CommentedJob, Crontab, Entry};
 use super::findings::Findings;
 use super::line::{self, LineCommand, Parts};
 use super::names::{self, Names};
+use super::reboot::{self, RebootLine};
 use super::stores::Target;
 use super::variables::{self, Variables};
 use super::{Parser, fields, plain, warnings};
@@ -71,6 +72,7 @@ struct Reader<'a> {
     variables: Variables,
     config: Option<LoadedConfig>,
     entries: Vec<Entry>,
+    reboot_lines: Vec<RebootLine>,
     commented_out: Vec<CommentedJob>,
     clashes: Clashes,
     has_plain_line: bool,
@@ -141,10 +143,10 @@ impl Source {
         }
         reader.warnings.print(&file.to_string(), printer);
         reader.link_siblings();
-        let Reader { entries, mut commented_out, .. } = reader;
+        let Reader { entries, reboot_lines, mut commented_out, .. } = reader;
         let live: BTreeSet<_> = entries.iter().map(|entry| &entry.job.name).collect();
         commented_out.retain(|job| !live.contains(&job.name));
-        Ok(Crontab { entries, commented_out })
+        Ok(Crontab { entries, reboot_lines, commented_out })
     }
 
     /// Returns the jobs that no comment names. It leaves the errors to the [`Reader`].
@@ -156,7 +158,8 @@ impl Source {
             if is_named || crontab::is_remark(line) || crontab::variable(line).is_some() {
                 return None;
             }
-            Some((number, line::split(line, self.user.as_deref()).ok()?))
+            let parts = line::split(line, self.user.as_deref()).ok()?;
+            (parts.schedule != reboot::SCHEDULE).then_some((number, parts))
         })
     }
 }
@@ -204,6 +207,7 @@ impl<'a> Reader<'a> {
             variables,
             config: None,
             entries: Vec::new(),
+            reboot_lines: Vec::new(),
             commented_out: Vec::new(),
             clashes: Clashes::new(),
             has_plain_line: false,
@@ -316,6 +320,11 @@ impl<'a> Reader<'a> {
         above: &mut Option<(usize, Comment<'_>)>,
     ) -> Result<(), LineFailure> {
         let parts = line::split(line, self.source.user.as_deref());
+        if let Ok(parts) = &parts
+            && parts.schedule == reboot::SCHEDULE
+        {
+            return self.take_reboot_line(number, parts, above.take());
+        }
         let is_plain = parts.as_ref().is_ok_and(|parts| !plain::has_run(&parts.script, self.source.parser));
         self.has_plain_line |= is_plain;
         let comment = above.take_if(|_| is_plain || parts.is_err());
@@ -356,6 +365,24 @@ impl<'a> Reader<'a> {
         self.count_line_of(&entry.job.name).map_err(at(number))?;
         self.clashes.add(&entry, &self.entries).map_err(at(number))?;
         self.entries.push(entry);
+        Ok(())
+    }
+
+    fn take_reboot_line(
+        &mut self,
+        number: usize,
+        parts: &Parts<'_>,
+        comment: Option<(usize, Comment<'_>)>,
+    ) -> Result<(), LineFailure> {
+        let options = match comment {
+            Some((number, comment)) => reboot::Options::of(&comment).map_err(at(number))?,
+            None => reboot::Options::default(),
+        };
+        let place = (self.source.file.as_path(), number);
+        let line = RebootLine::new(place, parts, options, &self.variables, self.source.parser);
+        let mut line = line.map_err(at(number))?;
+        self.warn(number, std::mem::take(&mut line.warnings));
+        self.reboot_lines.push(line);
         Ok(())
     }
 

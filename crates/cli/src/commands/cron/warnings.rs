@@ -9,7 +9,7 @@ use leasehold::Clock;
 
 use super::comment::Comment;
 use super::entry::Entry;
-use super::line;
+use super::line::{self, LineCommand};
 use crate::context::crontab::shell_words::Script;
 use crate::context::crontab::{self, Problem};
 
@@ -23,7 +23,7 @@ pub(super) fn of(entry: &Entry) -> Result<Vec<Problem>, Problem> {
     Ok(missing
         .into_iter()
         .chain(truncated)
-        .chain(check_home(entry))
+        .chain(check_home(command))
         .chain(check_trailing_comment(entry)?)
         .chain(check_constant_key(entry)?)
         .chain(check_period(entry))
@@ -33,8 +33,7 @@ pub(super) fn of(entry: &Entry) -> Result<Vec<Problem>, Problem> {
 }
 
 /// The directory may exist by the time of the firing, or on the hosts for which the file is checked.
-fn check_home(entry: &Entry) -> Option<Problem> {
-    let command = &entry.command;
+pub(super) fn check_home(command: &LineCommand) -> Option<Problem> {
     if !command.is_plain || command.home().is_some() {
         return None;
     }

@@ -1,5 +1,7 @@
 //! Sends a signal to the command's main process, its process group or its whole tree.
 
+use std::collections::BTreeSet;
+
 use leasehold::config::SignalScope;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -68,6 +70,13 @@ impl Child {
             self.signal_group(Signal::CONT);
         }
         recipients
+    }
+
+    /// Sends SIGTERM to the command's group and to those of its daemons, once each. A group whose parent lives is left to
+    /// that parent, so the command of a nested `run` does not get the signal twice.
+    pub(crate) fn terminate_top_groups(&mut self, signalled: &mut BTreeSet<i32>) {
+        self.report_processes();
+        guard::terminate_top_groups(self.guard.as_ref().and_then(Guard::pid), self.adopted, signalled);
     }
 
     fn signal_main(&self, signal: Signal) {

@@ -1,6 +1,6 @@
 //! Finds the command's processes by walking down from the guard, and signals or kills them.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
@@ -137,6 +137,19 @@ impl Roots {
             let _ = kill_process_group(command, signal);
         } else {
             self.signal_if(signal, |pid| group_of(pid) == Some(group));
+        }
+    }
+
+    /// Sends a signal to the group of each process that has no parent in the tree, unless `signalled` has that group already.
+    pub(super) fn signal_top_groups(self, signal: Signal, signalled: &mut BTreeSet<i32>) {
+        let live: HashSet<i32> = self.live_pids().into_iter().collect();
+        for process in live.iter().filter_map(|pid| processes::find(*pid)) {
+            if !live.contains(&process.parent)
+                && signalled.insert(process.group)
+                && let Some(group) = Pid::from_raw(process.group)
+            {
+                let _ = kill_process_group(group, signal);
+            }
         }
     }
 

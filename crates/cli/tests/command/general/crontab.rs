@@ -7,6 +7,7 @@ mod limits;
 mod name_flag;
 mod plain;
 mod programs;
+mod reboot;
 
 use serde_json::Value;
 
@@ -76,7 +77,6 @@ fn a_bad_line_is_named_with_its_fix() {
         ("0 0 31 2 * leasehold run a -- x", "it never fires", "a day"),
         ("0 2 * * leasehold run a -- x", "it has 4 fields", "five fields"),
         ("0 0 2 * * 1 leasehold run a -- x", "weekday must be a name", "MON"),
-        ("@reboot leasehold run a -- x", "@reboot is not a schedule", "leasehold lead"),
         ("CRON_TZ=Mars/Olympus", "unknown time zone", "Europe/Berlin"),
         ("0 2 * * * root leasehold run a -- x", "no user column", "--system"),
         ("0 2 * * * leasehold run a -- x && y", "`&&` leaves `y` outside the lock", "-c '"),

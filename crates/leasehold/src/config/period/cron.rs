@@ -229,6 +229,10 @@ pub(crate) fn expand_keyword(schedule: &str) -> &str {
     }
 }
 
+/// What to do about `@reboot` as a period or a schedule.
+pub(crate) const REBOOT_ADVICE: &str = "only a line of leasehold cron can have it; in a program, do the work at the start, \
+    or under a leader election if one host is enough";
+
 /// Why a text is not a schedule.
 pub(crate) struct Fault {
     pub(crate) problem: String,

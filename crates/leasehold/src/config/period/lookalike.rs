@@ -23,6 +23,10 @@ pub(crate) fn refuse_schedule(key: &str) -> Result<(), ConfigError> {
     if !looks_like_schedule(key) {
         return Ok(());
     }
+    if key.trim().eq_ignore_ascii_case("@reboot") {
+        let advice = format!("{}.{KEY_FLAG_ADVICE}", cron::REBOOT_ADVICE);
+        return Err(invalid("invalid period (a start is not a schedule)", advice));
+    }
     if is_cron_like(key) {
         let cron::Fault { problem, advice } = cron::fault(key);
         return Err(invalid(format!("invalid period ({problem})"), format!("{advice}.{KEY_FLAG_ADVICE}")));

@@ -196,6 +196,12 @@ fn the_same_hour_is_one_slot_in_every_zone() {
 }
 
 #[test]
+fn reboot_is_refused_with_what_to_do_instead() {
+    let error = lookalike::refuse_schedule("@reboot").unwrap_err();
+    assert!(error.help.unwrap().starts_with("only a line of leasehold cron can have it"));
+}
+
+#[test]
 fn keys_that_look_like_schedules_are_detected() {
     let schedules = "24H|1h 30m|weekdays|Mon-Fri|every 5m|twice a day|Daily |1y|02:00|@reboot|@DAILY|*/5|0 2 * *|\
         0 0 2 * * 1|61 * * * *|0 0 30 2 *|@every 1h|86400|3600000";

@@ -129,6 +129,13 @@ mod tests {
     }
 
     #[test]
+    fn a_reboot_line_has_no_schedule_to_compare_with() {
+        for flags in ["", "--once order-17", "--once daily --overdue 26h"] {
+            assert_eq!(findings("UTC", "@reboot", flags), "", "{flags}");
+        }
+    }
+
+    #[test]
     fn an_overdue_limit_must_be_longer_than_the_time_between_runs() {
         for (schedule, flags, expected) in [
             ("0 2 * * 0", "--overdue 26h", "| write --overdue 170h"),

@@ -42,10 +42,9 @@ impl Firings {
         }
         if expression.starts_with('@') {
             let help = if expression == "@reboot" {
-                "a fleet does not boot together: run the command before the scheduler starts, or keep it running on one \
-                 host with leasehold lead NAME -- COMMAND"
+                cron::REBOOT_ADVICE
             } else {
-                "write @hourly, @daily, @weekly, @monthly, @yearly or @every 10s, or five fields"
+                "write @reboot, @hourly, @daily, @weekly, @monthly, @yearly or @every 10s, or five fields"
             };
             return Err(invalid(format!("{text} is not a schedule"), help));
         }
