@@ -11,5 +11,6 @@ pub(crate) mod multi_store;
 pub(crate) mod namespace;
 pub(crate) mod observer;
 pub(crate) mod settings;
+pub(crate) mod similar_job;
 pub(crate) mod store_activity;
 pub(crate) mod value_parsers;

@@ -239,9 +239,12 @@ fn missing_crontab(argv: &[OsString]) -> Failure {
 fn suggested_flag(error: &clap::Error, typed: &str, argv: &[OsString]) -> Option<String> {
     let parser = Cli::command();
     let command = argv.iter().skip(1).find_map(|word| parser.find_subcommand(word));
-    let has_retries = command.is_some_and(|it| it.get_arguments().any(|it| it.get_long() == Some("retries")));
-    if has_retries && RETRY_COUNTS.contains(&typed) {
+    let has_flag = |long| command.is_some_and(|it| it.get_arguments().any(|it| it.get_long() == Some(long)));
+    if has_flag("retries") && RETRY_COUNTS.contains(&typed) {
         return Some("--retries".to_owned());
+    }
+    if has_flag("at-most") && typed == "--max-hold" {
+        return Some("--at-most".to_owned());
     }
     context(error, ContextKind::SuggestedArg)
 }
@@ -283,7 +286,8 @@ fn invalid_value(argument: &str, value: &str, error: &clap::Error) -> Failure {
 
 fn unknown_command(word: &str, suggestion: Option<String>) -> Failure {
     let failure = |text: &str| Failure::usage(Code::FLAG, format!("unknown command {word}; {text}"));
-    match (word, suggestion) {
+    let is_visible = |name: &String| Cli::command().find_subcommand(name).is_none_or(|it| !it.is_hide_set());
+    match (word, suggestion.filter(is_visible)) {
         // There is deliberately no `unlock`, so that a slip cannot end another holder's lease.
         ("unlock", _) => failure("did you mean release (your lease) or break (another holder's)?")
             .hint("leasehold status NAME   shows who holds it"),

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::context::connect::{self, NOTHING_DONE, write_failure};
 use crate::context::global::Global;
-use crate::context::settings;
+use crate::context::{settings, similar_job};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
@@ -96,8 +96,15 @@ pub(crate) async fn forget(args: ForgetArgs, global: &Global, printer: Printer) 
             let done = OnceSettings::of(Some(OnceSpec::key(DONE)?), None, &rules)?;
             let Some(done) = done.filter(|_| is_done) else {
                 let newest = newest_marker(&client, &name).await;
+                let mut failure = missing_period(&name, newest.as_ref(), global);
+                if newest.is_none()
+                    && let Some(question) =
+                        similar_job::suggest(&client, &config, &store, name.as_str()).await
+                {
+                    failure = failure.also(&question);
+                }
                 connect::close(client, store.timeout.value, printer).await;
-                return Err(missing_period(&name, newest.as_ref(), global));
+                return Err(failure);
             };
             done
         }

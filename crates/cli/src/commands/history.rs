@@ -5,10 +5,11 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
+use leasehold::config::Config;
 use leasehold::jobs::list::{self, JobStatus};
 use leasehold::jobs::namespaces;
 use leasehold::jobs::output::{self, KeptOutput};
-use leasehold::{Clock, Code, ConfigError, Record};
+use leasehold::{Clock, Code, ConfigError, Leasehold, LockName, Record};
 use leasehold_query::format::{self, humanize, sanitize, utc_seconds};
 use leasehold_query::history_entry::HistoryEntry;
 use leasehold_query::kept_output::{self, RunOutput};
@@ -16,15 +17,16 @@ use leasehold_query::runs::{self, Past, Run, RunOutcome, success_durations};
 use leasehold_query::skips::{self, Skips};
 use leasehold_query::{breaks, jobs, json, pauses};
 
-use crate::context::connect::{self, NOTHING_SHOWN, open_read_only};
+use crate::context::connect::{self, NOTHING_SHOWN, Source, open_read_only};
 use crate::context::global::Global;
-use crate::context::{namespace, settings};
+use crate::context::{namespace, settings, similar_job};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
 use crate::output::table::{Shrink, fitted};
 
 pub(crate) const HISTORY_HELP: &str = "\
+Jobs, `run` and `lead` record their runs. A library's locks, idempotent calls and leaders do not.
 Runs are listed newest first, as are the bars that show their durations. A store keeps 1000 records
 of a lock, and removes old skips first. Times come from the host on which each run happened.
 FIRING is the scheduled time that a run was for, if a scheduler has started it.
@@ -40,6 +42,9 @@ Examples:
   leasehold history report:daily --output
   leasehold history report:daily -n 5
   leasehold history report:daily --json | jq 'select(.outcome != \"ok\")'";
+
+const WHAT_IS_RECORDED: &str = "Jobs, leasehold run and leasehold lead record their runs. A library's locks, idempotent calls \
+    and leaders record nothing.";
 
 /// Number of runs in the sparkline.
 const SPARKLINE_RUNS: usize = 30;
@@ -86,22 +91,43 @@ pub(crate) async fn history(args: HistoryArgs, global: &Global, printer: Printer
         }
         print(&job.as_ref().map(|job| outlook(job, client.clock())).unwrap_or_default());
         let is_unknown = past.runs.is_empty() && past.records.is_empty() && kept.is_empty();
-        let place = namespace::place(&format::store(&source.store), client.namespace());
-        let unknown =
-            format!("nothing is recorded for {name} in {place}; check the name, --store and --namespace");
-        if args.output {
-            print(&if is_unknown { unknown + "\n" } else { outputs(&kept) });
-        } else if is_unknown && job.is_none() {
-            // On stderr, because a script may count the rows.
-            printer.notice("", unknown);
-        }
-        if past.runs.is_empty() {
-            printer
-                .info(format_args!("no runs of {name} are recorded; jobs record theirs, plain locks do not"));
+        if is_unknown && job.is_none() {
+            let text = Box::pin(explain_unknown(&client, &config, &source, &name, global)).await?;
+            if args.output {
+                print(&format!("{text}\n"));
+            } else {
+                // On stderr, because a script may count the rows.
+                printer.notice("", text);
+            }
+        } else if args.output {
+            print(&outputs(&kept));
+        } else if past.runs.is_empty() {
+            let reason = if job.is_none() { format!(". {WHAT_IS_RECORDED}") } else { String::new() };
+            printer.info(format_args!("no runs of {name} are recorded{reason}"));
         }
     }
     connect::close(client, source.timeout, printer).await;
     Ok(exit::OK)
+}
+
+/// Says why a name that is no job may have no records. It may well be right, and in use.
+async fn explain_unknown(
+    client: &Leasehold,
+    config: &Config,
+    source: &Source,
+    name: &LockName,
+    global: &Global,
+) -> Result<String, Failure> {
+    let place = namespace::place(&format::store(&source.store), client.namespace());
+    let summary = format!("nothing is recorded for {name} in {place}");
+    if let Some(rule) = config.lock(name.as_str()).no_history.filter(|rule| rule.value) {
+        return Ok(format!("{summary}, because the configuration sets no_history ({})", rule.origin));
+    }
+    let store = config.store(Some(name.as_str()))?;
+    let similar = similar_job::suggest(client, config, &store, name.as_str()).await;
+    let similar = similar.map(|question| format!("; {question}")).unwrap_or_default();
+    let status = settings::command(global, &["status", name.as_str()]);
+    Ok(format!("{summary}{similar}\n  {WHAT_IS_RECORDED}\n  To see who holds it now: {status}"))
 }
 
 /// Returns the firing of the run in progress, which has no record yet. The slot of a cron expression is its firing.

@@ -2,6 +2,7 @@
 
 pub(crate) mod retire;
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::str::FromStr;
 
@@ -10,14 +11,14 @@ use leasehold::config::{Config, Pattern, StoreChoice};
 use leasehold::jobs::list::{self, JobStatus};
 use leasehold::jobs::monitor::{Sample, schedulers};
 use leasehold::jobs::schedule::RefusedLine;
-use leasehold::{Clock, Code, ConfigError};
+use leasehold::{Clock, Code, ConfigError, LockName};
 use leasehold_query::jobs::{self, JobOutput};
 use leasehold_query::{format, json, patterns};
 
 use crate::context::connect;
 use crate::context::global::Global;
 use crate::context::value_parsers::invalid_choice;
-use crate::context::{missing_file, multi_store, namespace, settings};
+use crate::context::{missing_file, multi_store, namespace, settings, similar_job};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
@@ -43,6 +44,8 @@ Examples:
   leasehold jobs retire report:weekly
   leasehold jobs retire 'report:*'";
 
+const WHAT_IS_LISTED: &str =
+    "only a job with a period or an overdue limit is listed, and no lock, call or leader";
 const NOTHING_SHOWN: &str = "the state of the jobs is unknown";
 
 #[derive(Debug, Clone, Args)]
@@ -108,8 +111,10 @@ struct Found {
     /// The store's URL, without secrets.
     store: String,
     matching: Vec<JobStatus>,
-    /// False if the namespace is known to have no job at all.
-    has_any: bool,
+    /// The names of all its jobs. They are read only for a hint, if a pattern matches none of them.
+    listed: Option<BTreeSet<LockName>>,
+    /// Whether it is the local file, because no store is configured.
+    is_default: bool,
     /// What could not be read, and what is wrong with the crontabs of those jobs.
     warnings: Vec<String>,
 }
@@ -130,13 +135,18 @@ pub(crate) async fn jobs(args: JobsArgs, global: &Global, printer: Printer) -> R
     let mut failures = Vec::new();
     let mut empty_stores = Vec::new();
     let mut crontab_warnings = Vec::new();
-    let wanted = if check { with_refusals(&patterns) } else { patterns.clone() };
+    let mut all_listed = BTreeSet::new();
+    let mut local_file = None;
     for store in stores(&config, &patterns) {
-        match read(&config, store, &wanted, check, printer).await {
-            Ok(Found { store, matching, has_any, warnings }) => {
+        match read(&config, store, &patterns, check, printer).await {
+            Ok(Found { store, matching, listed, is_default, warnings }) => {
                 crontab_warnings.extend(warnings);
-                if !has_any {
+                if listed.as_ref().is_some_and(BTreeSet::is_empty) {
                     empty_stores.push(format::store(&store));
+                }
+                all_listed.extend(listed.into_iter().flatten());
+                if is_default {
+                    local_file = Some(format::store(&store));
                 }
                 jobs.extend(matching.into_iter().map(|job| (job, store.clone())));
             }
@@ -165,19 +175,32 @@ pub(crate) async fn jobs(args: JobsArgs, global: &Global, printer: Printer) -> R
     }
     for pattern in &unmatched {
         let text = format!("no known job matches {}", format::quoted(pattern.as_str().as_ref()));
-        if check || patterns::is_name(pattern) {
+        if patterns::is_name(pattern) {
+            let similar = similar_job::suggest_among(&all_listed, pattern.as_str());
+            printer.warn(format_args!("{text}; {}", similar.as_deref().unwrap_or(WHAT_IS_LISTED)));
+        } else if check {
             printer.warn(text);
         } else {
-            printer.info(format_args!("{text}; a job is known once it has run with --once or --overdue"));
+            printer.info(format_args!("{text}; {WHAT_IS_LISTED}"));
         }
-    }
-    if is_nothing_listed && !printer.json {
-        let place = namespace::place(&empty_stores.join(" or "), &config.namespace().value);
-        // On stderr, because a script may count the rows.
-        printer.notice("", format_args!("no jobs are listed in {place}; check --store and --namespace"));
     }
     let must_match = |pattern: &Pattern| patterns::is_name(pattern) || problems.contains(&Problem::Empty);
     let has_failed = check && (!jobs.is_empty() || unmatched.into_iter().any(must_match));
+    // On stderr, because a script may count the rows.
+    if is_nothing_listed && !printer.json {
+        let place = namespace::place(&empty_stores.join(" or "), &config.namespace().value);
+        printer.notice("", format_args!("no jobs are listed in {place}; check --store and --namespace"));
+    } else if let Some(file) = local_file
+        && !printer.json
+        && (!check || has_failed)
+    {
+        printer.notice(
+            "",
+            format_args!(
+                "the store is {file} (this machine only); for another, give --store or LEASEHOLD_STORE"
+            ),
+        );
+    }
     Ok(if has_failed { exit::CHECK_FAILED } else { exit::OK })
 }
 
@@ -202,32 +225,34 @@ async fn read(
     config: &Config,
     store: Result<StoreChoice, ConfigError>,
     patterns: &[Pattern],
-    must_exist: bool,
+    check: bool,
     printer: Printer,
 ) -> Result<Found, Failure> {
     let store = store?;
-    if let Some(path) = missing_file::path(&store).filter(|_| must_exist) {
+    if check && let Some(path) = missing_file::path(&store) {
         let message = format!("cannot check the jobs: {} does not exist", path.display());
         return Err(Failure::new(Code::UNREACHABLE, exit::UNAVAILABLE, message)
             .hint("use the same store as the jobs; leasehold init creates it"));
     }
     let failure = |error| connect::failure(&error, NOTHING_SHOWN, false);
     let (client, source) = connect::read_only(config, &store, printer).await.map_err(failure)?;
-    let sample = jobs::read(&client, config, &store.url, patterns).await;
-    let mut has_any = true;
-    // Only for a hint, so a failure does not matter.
-    if sample.as_ref().is_ok_and(|sample| sample.jobs.is_empty())
+    let wanted = if check { with_refusals(patterns) } else { patterns.to_vec() };
+    let sample = jobs::read(&client, config, &store.url, &wanted).await;
+    let mut listed = None;
+    if let Ok(sample) = &sample
         && !printer.json
-        && let Ok(names) = list::names(&client, config, Some(&store.url)).await
+        && !patterns.iter().all(|pattern| sample.jobs.iter().any(|job| pattern.matches(job.name.as_str())))
     {
-        has_any = !names.is_empty();
+        // Only for a hint, so a failure does not matter.
+        listed = list::names(&client, config, Some(&store.url)).await.ok();
     }
     let warnings = match &sample {
         Ok(sample) => [sample.gaps(), crontab_warnings(sample)].concat(),
         Err(_) => Vec::new(),
     };
     connect::close(client, source.timeout, printer).await;
-    Ok(Found { store: source.store, matching: sample.map_err(failure)?.jobs.to_vec(), has_any, warnings })
+    let matching = sample.map_err(failure)?.jobs.to_vec();
+    Ok(Found { store: source.store, matching, listed, is_default: store.is_default(), warnings })
 }
 
 /// Warns of crontabs without a live scheduler.

@@ -17,7 +17,7 @@ use serde::Serialize;
 use crate::context::connect;
 use crate::context::global::Global;
 use crate::context::multi_store::{self, store_lines};
-use crate::context::namespace;
+use crate::context::{namespace, similar_job};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
@@ -74,6 +74,8 @@ struct Paused {
     jobs: Option<jobs::Affected>,
     /// The matching jobs of other namespaces.
     foreign: Vec<ForeignJob>,
+    /// If it matches nothing, a question that names a similar job.
+    similar: Option<String>,
 }
 
 impl Paused {
@@ -90,7 +92,13 @@ impl Paused {
             Ok(held) => held,
             Err(error) => {
                 printer.warn(format_args!("{shown} is paused, but its holders could not be listed: {error}"));
-                return Self { held: None, names: Vec::new(), jobs: None, foreign: Vec::new() };
+                return Self {
+                    held: None,
+                    names: Vec::new(),
+                    jobs: None,
+                    foreign: Vec::new(),
+                    similar: None,
+                };
             }
         };
         let mut names = if printer.json { Vec::new() } else { known_names(client, pattern).await };
@@ -105,7 +113,11 @@ impl Paused {
                 namespaces::matching(client, pattern, &seen).await.inspect_err(warn).unwrap_or_default();
         }
         names.retain(|name| foreign.iter().all(|job| job.shown.as_str() != name));
-        Self { held: Some(held), names, jobs, foreign }
+        let mut paused = Self { held: Some(held), names, jobs, foreign, similar: None };
+        if paused.matches_nothing() && !printer.json {
+            paused.similar = similar_job::suggest(client, config, store, shown).await;
+        }
+        paused
     }
 
     /// Returns whether it is certain that the pattern matches nothing that the store knows.
@@ -181,7 +193,10 @@ pub(crate) async fn pause(args: PauseArgs, global: &Global, printer: Printer) ->
         let mut text =
             format!("paused {shown} until {}{names}\n{}", until(left, &clock), store_lines(&stores));
         if paused.iter().all(Paused::matches_nothing) {
-            text.push_str("  it matches no known job or lock; check its spelling against leasehold jobs\n");
+            let similar = paused.iter().find_map(|paused| paused.similar.as_deref());
+            let advice = similar
+                .unwrap_or("a pause does not stop a library's plain locks; leasehold jobs lists the jobs");
+            text.push_str(&format!("  it matches no known job or lock; {advice}\n"));
         }
         for (name, line) in held {
             let effect = if ignored_by.contains(&name.as_str()) {

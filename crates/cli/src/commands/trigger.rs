@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
-use leasehold::config::{exact, parse_duration};
+use leasehold::config::{Config, exact, parse_duration};
 use leasehold::history::Outcome;
 use leasehold::jobs::{self, FiringTime, NotTriggered, TriggerResult, Triggered};
 use leasehold::{Code, Leasehold, LockName};
@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::context::connect::{self, NOTHING_DONE, write_failure};
 use crate::context::global::Global;
-use crate::context::{namespace, settings};
+use crate::context::{namespace, settings, similar_job};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
@@ -67,13 +67,14 @@ pub(crate) async fn trigger(args: TriggerArgs, global: &Global, printer: Printer
     let name = settings::name(&args.name, global.raw_name)?;
     let config = settings::config(global)?;
     let (client, store) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, printer).await?;
-    let code = Box::pin(request(&client, &name, &args, global, printer)).await;
+    let code = Box::pin(request(&client, &config, &name, &args, global, printer)).await;
     connect::close(client, store.timeout.value, printer).await;
     code
 }
 
 async fn request(
     client: &Leasehold,
+    config: &Config,
     name: &LockName,
     args: &TriggerArgs,
     global: &Global,
@@ -84,6 +85,10 @@ async fn request(
         .map_err(|error| write_failure(&error, "a scheduler may still take the request within a minute"))?;
     if matches!(triggered, Err(NotTriggered::Unscheduled)) {
         namespace::refuse_foreign(client, name.as_str()).await?;
+        let store = config.store(Some(name.as_str()))?;
+        if let Some(question) = similar_job::suggest(client, config, &store, name.as_str()).await {
+            return Err(refused(client, name, &NotTriggered::Unscheduled, global).hint(question));
+        }
     }
     let triggered = triggered.map_err(|refusal| refused(client, name, &refusal, global))?;
     let say = |text: String| {

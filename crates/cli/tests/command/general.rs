@@ -14,3 +14,4 @@ mod own_file;
 mod strict;
 #[cfg(feature = "otel")]
 mod traces;
+mod unknown_names;

@@ -189,7 +189,10 @@ export function runsCard(runs) {
       null,
       empty(
         "No runs on record",
-        muted("leasehold run records each run. So does an HTTP release that says whether the work succeeded."),
+        muted(
+          "Jobs, leasehold run and leasehold lead record their runs. So does an HTTP release that says whether the work " +
+            "succeeded. A library's locks, idempotent calls and leaders record nothing.",
+        ),
       ),
     );
   }

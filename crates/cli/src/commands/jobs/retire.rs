@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::context::connect::{self, NOTHING_DONE};
 use crate::context::global::Global;
-use crate::context::{multi_store, settings};
+use crate::context::{multi_store, settings, similar_job};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::output::printer::{Printer, print};
@@ -38,7 +38,7 @@ pub(super) async fn retire(word: &OsStr, global: &Global, printer: Printer) -> R
     let name = settings::name(word, global.raw_name)?;
     let config = settings::config(global)?;
     let (client, store) = connect::connect(&config, Some(name.as_str()), NOTHING_DONE, printer).await?;
-    retire_one(&client, &config, &name, printer).await?;
+    retire_one(&client, &config, &store, &name, printer).await?;
     connect::close(client, store.timeout.value, printer).await;
     Ok(exit::OK)
 }
@@ -49,7 +49,7 @@ async fn retire_matching(pattern: &Pattern, global: &Global, printer: Printer) -
             let sample = jobs::read(client, config, &store.url, std::slice::from_ref(pattern)).await;
             let jobs = sample.map_err(|error| connect::failure(&error, NOTHING_DONE, false))?.jobs;
             for job in &*jobs {
-                retire_one(client, config, &job.name, printer).await?;
+                retire_one(client, config, store, &job.name, printer).await?;
             }
             Ok(jobs.len())
         };
@@ -64,6 +64,7 @@ async fn retire_matching(pattern: &Pattern, global: &Global, printer: Printer) -
 async fn retire_one(
     client: &Leasehold,
     config: &Config,
+    store: &StoreChoice,
     name: &LockName,
     printer: Printer,
 ) -> Result<(), Failure> {
@@ -77,7 +78,9 @@ async fn retire_one(
         print(&if was_listed {
             format!("retired {name}; it joins the list again if it runs\n")
         } else {
-            format!("{name} is not in the list of jobs; there was nothing to retire\n")
+            let similar = similar_job::suggest(client, config, store, name.as_str()).await;
+            let similar = similar.map(|question| format!("  {question}\n")).unwrap_or_default();
+            format!("{name} is not in the list of jobs; there was nothing to retire\n{similar}")
         });
     }
     Ok(())
