@@ -222,3 +222,21 @@ def test_the_guide_s_sample_charges_once_and_leaves_no_history(serve):
     run = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=True)
     assert run.stdout.split() == ['{"receipt":4711}']
     assert history(server, "charge:10017") == []
+
+
+@pytest.mark.parametrize("is_retried", [False, True])
+def test_at_most_frees_the_key_and_a_late_result_is_stored_unless_a_retry_has_one(serve, is_retried):
+    server = serve()
+    late = begin(server, "pay", at_most="1s")
+    assert late["left_ms"] <= 1000
+    until(lambda: renew(server, late).status == 410)
+    until(lambda: status(server, "pay")["state"] == "free")
+    if is_retried:
+        expect(release(server, begin(server, "pay"), {"result": "retry"}), 204)
+    expect(release(server, late, {"result": "late"}), 410 if is_retried else 204)
+    assert repeat(server, "pay")["result"] == ("retry" if is_retried else "late")
+    assert history(server, "pay") == []
+
+
+def test_max_hold_is_refused_with_the_right_name(serve):
+    assert "at_most" in problem(post(serve(), "pay", idempotent=True, max_hold="1m"), 400)["hint"]

@@ -56,6 +56,7 @@ pub(crate) fn read_description(request: &mut Request<'_>) -> Result<Description>
         fingerprint: read_fingerprint(request),
         wait: request.duration(),
         remember: read_remember(request),
+        at_most: request.duration(),
         lock: request.duration().map(Setting::Ttl).into_iter().collect(),
         canonical: request.optional_text().map(String::into_bytes),
     };

@@ -75,7 +75,7 @@ export function nameLock(error: BusyError, lockName: string): void {
 export type LostReason = "expired" | "broken" | "superseded" | "store_forgot" | "held_too_long" | "released";
 
 const LOSS_HINTS: Partial<Record<LostReason, string>> = {
-  held_too_long: "the work outlasted maxHold, or a job's atMost; raise that limit, or shorten the work",
+  held_too_long: "the work outlasted maxHold, or the atMost of a job or call; raise that limit, or shorten the work",
   released: "await everything that needs the lock before the function that holds it returns",
 };
 

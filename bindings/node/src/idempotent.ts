@@ -37,6 +37,11 @@ export interface IdempotentOptions {
   wait?: Duration | undefined;
   /** How long the result is kept, with a unit, as in `"30d"`. The default is 24 hours, or `"forever"` with `db`. */
   remember?: string | undefined;
+  /**
+   * The time after which the key is freed for a retry, and the lease's `signal` aborts. Work that returns after all
+   * stores its result, unless another caller has. The default is no limit.
+   */
+  atMost?: Duration | undefined;
   /** How soon a waiting caller takes over from one that dies. The default is 30 s. */
   ttl?: Duration | undefined;
   /** Text that others can read while the work runs, such as the id of its request. */
@@ -65,6 +70,7 @@ const OPTIONS = {
   fingerprint: textOrAbsent,
   wait: input.duration,
   remember: durationOrForever,
+  atMost: input.duration,
   ttl: input.ttl,
   note: input.text,
   verbatim: input.flag,
@@ -105,6 +111,7 @@ export class IdempotentCall {
   readonly #isUnrelated: boolean;
   readonly #wait: number | undefined;
   readonly #remember: number | "forever" | undefined;
+  readonly #atMost: number | undefined;
   readonly #ttl: number | undefined;
   readonly #note: string | undefined;
 
@@ -112,7 +119,7 @@ export class IdempotentCall {
   constructor(connection: Connection, key: unknown, options: unknown) {
     this.#connection = connection;
     const parsed = input.parseOptions(options, "idempotent", OPTIONS);
-    const { fingerprint, wait, remember, ttl, note, verbatim = false, db, maxIdle } = parsed;
+    const { fingerprint, wait, remember, atMost, ttl, note, verbatim = false, db, maxIdle } = parsed;
     this.#key = input.text(key, "the key");
     this.#fingerprint = "fingerprint" in (Object(options) as object) ? { value: fingerprint } : undefined;
     this.#isVerbatim = verbatim;
@@ -120,6 +127,7 @@ export class IdempotentCall {
     this.#isUnrelated = db === false;
     this.#wait = wait;
     this.#remember = remember;
+    this.#atMost = atMost;
     this.#ttl = ttl;
     this.#note = note;
   }
@@ -198,7 +206,7 @@ export class IdempotentCall {
       request.text("FOR").duration(this.#remember);
     }
     // A fingerprint is text, which has no other canonical form.
-    return request.duration(this.#ttl).text(undefined).text(this.#note);
+    return request.duration(this.#atMost).duration(this.#ttl).text(undefined).text(this.#note);
   }
 
   async #run<T>(work: AnyWork<Lease, T>, use: Use | undefined, caller: Caller): Promise<T> {

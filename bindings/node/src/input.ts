@@ -25,6 +25,11 @@ const MAX_CACHED_DURATIONS = 256;
 const INSTEAD = new Map([
   ["lock.wait", "pass it to run() or acquire()"],
   ["lock.signal", "pass it to run() or acquire()"],
+  ["lock.atMost", "write maxHold"],
+  ["readWriteLock.atMost", "write maxHold"],
+  ["semaphore.atMost", "write maxHold"],
+  ["idempotent.maxHold", "write atMost"],
+  ["job.maxHold", "write atMost"],
   ["job.signal", "pass it to run()"],
   ["job.once", "write period"],
   ["run.db", "pass it to lock(), job() or idempotent()"],

@@ -216,6 +216,19 @@ function testDriver(open) {
     assert.deepEqual(await database.sql("SELECT name FROM leasehold_done"), []);
   });
 
+  test("work that outlasts atMost commits once, and a retry waits for its transaction", async (t) => {
+    const database = await open(t);
+    const client = clientOf(t);
+    let retry;
+    const late = await client.idempotent("pay", { db: database.db, atMost: "1s" }).run(async ({ signal }, tx) => {
+      await untilAborted(signal);
+      retry = client.idempotent("pay", { db: database.db }).run(unexpected);
+      await addEffect(tx);
+      return "late";
+    });
+    assert.deepEqual([late, await retry, await countEffects(database)], ["late", "late", 1]);
+  });
+
   test("an open transaction makes its successor busy, and a signal ends that wait", async (t) => {
     const database = await open(t);
     const lock = () => clientOf(t).lock("stock", { db: database.db });

@@ -5,7 +5,7 @@ import { runInNewContext } from "node:vm";
 
 import { FingerprintMismatchError, ResultUnavailableError } from "leasehold";
 
-import { clientOf, logged, mistake, named, REDIS, uniqueName, warningsOf } from "./support.mjs";
+import { clientOf, logged, mistake, named, REDIS, uniqueName, untilAborted, warningsOf } from "./support.mjs";
 
 test("one caller does the work, and all get the same JSON", async (t) => {
   const key = uniqueName();
@@ -25,6 +25,21 @@ test("a failure stores nothing, and forget removes a result", async (t) => {
   assert.equal(await call.run(assert.fail), null);
   assert.equal(await call.forget(), true);
   assert.equal(await call.run(() => "again"), "again");
+});
+
+test("atMost frees the key, and late work stores its result unless a retry has", async (t) => {
+  const client = clientOf(t);
+  const outlast = (key, retry) =>
+    client.idempotent(key, { atMost: "1s" }).run(async ({ signal }) => {
+      await untilAborted(signal);
+      assert.equal(signal.reason.reason, "held_too_long");
+      await retry?.();
+      return "late";
+    });
+  const retry = () => client.idempotent("retried", { wait: "10s" }).run(() => "retry");
+  assert.deepEqual(await Promise.all([outlast("alone"), outlast("retried", retry)]), ["late", "late"]);
+  assert.equal(await client.idempotent("alone").run(assert.fail), "late");
+  assert.equal(await client.idempotent("retried").run(assert.fail), "retry");
 });
 
 test("another fingerprint is refused", async (t) => {

@@ -30,10 +30,11 @@ fn read_options(given: &Bound<'_, PyDict>) -> PyResult<Options> {
     let mut options = Options::default();
     for (option, value) in given {
         match option.extract::<&str>()? {
-            "wait" | "remember" | "ttl" | "note" if value.is_none() => {}
+            "wait" | "remember" | "at_most" | "ttl" | "note" if value.is_none() => {}
             "wait" => options.wait = Some(duration(&value)?),
             "remember" if is_forever(&value) => options.remember = Some(Remember::Forever),
             "remember" => options.remember = Some(Remember::For(duration(&value)?)),
+            "at_most" => options.at_most = Some(duration(&value)?),
             "ttl" => options.lock.push(Setting::Ttl(duration(&value)?)),
             "note" => options.lock.push(Setting::Note(value.extract()?)),
             option => return Err(PyTypeError::new_err(format!("unexpected keyword argument '{option}'"))),

@@ -224,11 +224,9 @@ impl From<Error> for Problem {
                 return Self::lost("the lease was broken by another client");
             }
             Error::Lost(lost) if lost.reason == LostReason::HeldTooLong => {
-                return Self::lost("the job has run for longer than at_most");
+                return Self::lost("the work has run for longer than at_most");
             }
             Error::Lost(_) => return Self::lost("the lease has expired, was released, or was broken"),
-            // The caller must not take a wrong number of slots for a busy lock or for an outage.
-            _ if error.code() == Code::DISAGREES => StatusCode::BAD_REQUEST,
             _ if error.code() == Code::FINGERPRINT => StatusCode::UNPROCESSABLE_ENTITY,
             Error::Store(_) => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::BAD_REQUEST,

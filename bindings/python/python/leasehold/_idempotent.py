@@ -49,6 +49,8 @@ class IdempotentOptions(TypedDict, total=False):
             back. The default is the work's return annotation.
         wait: How long to wait for a concurrent caller. The default is twice the TTL, and at least 10 s.
         remember: How long the result is kept. The default is ``"forever"`` with `db`, and otherwise 24 hours.
+        at_most: The time after which the key is freed for a retry. The work is not interrupted, but its lease's `check`
+            raises. If it returns after all, it stores its result, unless another caller has. The default is no limit.
         ttl: How long the key's lock outlives a process that dies.
         note: Text that `inspect` and ``leasehold status`` show during the work.
         verbatim: Whether to keep a key that is refused because it looks wrong: it has `None` or an empty last part,
@@ -64,6 +66,7 @@ class IdempotentOptions(TypedDict, total=False):
     codec: object
     wait: Duration | None
     remember: Duration | Literal["forever"] | None
+    at_most: Duration | None
     ttl: Duration | None
     note: str | None
     verbatim: bool

@@ -31,8 +31,10 @@ _FIXES = {
     "blocking_timeout": "`wait` limits the wait",
     "expire": "`ttl` is how long a lock outlives a holder that dies",
     "timezone": "a job's time zone is `tz`",
+    "at_most": "a lock's time limit is `max_hold`, as in `lock(name, max_hold=...)`",
+    "max_hold": "the time limit of a job or an idempotent call is `at_most`, and only `lock` and its like take this",
 }
-"""What replaces the keywords of `threading`, redis-py and similar libraries."""
+"""What replaces the keywords of `threading`, redis-py and similar libraries, and those of another kind of work."""
 
 
 def period_text(period: object) -> object:

@@ -43,6 +43,8 @@ pub struct Options {
     pub wait: Option<Duration>,
     /// How long the result is kept. Defaults to for ever with `db`, and otherwise to 24 hours.
     pub remember: Option<Remember>,
+    /// For how long the work may hold the key. Defaults to no limit.
+    pub at_most: Option<Duration>,
     /// The options of the key's lock. Offer [`Setting::Ttl`] and [`Setting::Note`].
     pub lock: Vec<Setting>,
 }
@@ -76,7 +78,7 @@ impl Description {
     }
 
     pub(super) fn bind(&self, client: &Leasehold) -> Idempotent {
-        let Options { fingerprint, canonical, wait, remember, lock } = &self.options;
+        let Options { fingerprint, canonical, wait, remember, at_most, lock } = &self.options;
         let mut call = client.unchecked_call(&self.key).with_lock(|own| configure(own, lock));
         if let Some(fingerprint) = fingerprint {
             call = call.fingerprint(fingerprint);
@@ -86,6 +88,9 @@ impl Description {
         }
         if let Some(wait) = wait {
             call = call.wait(*wait);
+        }
+        if let Some(limit) = at_most {
+            call = call.at_most(*limit);
         }
         match remember {
             Some(Remember::For(duration)) => call.remember(*duration),

@@ -22,6 +22,7 @@ impl Idempotent {
         option fingerprint(content: impl AsRef<[u8]>);
         option wait(wait: Duration);
         option remember(duration: Duration);
+        option at_most(limit: Duration);
         option ttl(ttl: Duration);
         option note(note: impl AsRef<str>);
         option verbatim();

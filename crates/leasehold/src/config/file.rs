@@ -220,6 +220,11 @@ pub(super) fn parse(text: &str) -> Result<Contents, ParseError> {
             let is_escape = ["escape", "unicode"].iter().any(|word| error.message().contains(word));
             (has_backslash && is_escape).then(|| "put a path with backslashes in single quotes".to_owned())
         });
+        let help = help.or_else(|| {
+            let is_max_hold = error.message().starts_with("unknown field `max_hold`");
+            is_max_hold
+                .then(|| "a job's time limit is at_most; only a program can give a lock max_hold".to_owned())
+        });
         ParseError { line, message: redact_credentials(&error.message().trim().replace('\n', "; ")), help }
     })
 }
@@ -353,6 +358,8 @@ mod tests {
         for text in [r#"store = "sqlite:C:\Users\x.db""#, r#"store = "sqlite:C:\data\x.db""#] {
             assert!(error_text(text).ends_with("in single quotes"), "{}", error_text(text));
         }
+        let message = error_text("[[lock]]\nmatch = 'a'\nmax_hold = '3s'\n");
+        assert!(message.contains("a job's time limit is at_most"), "{message}");
         let message = error_text("scope = 'world'");
         assert!(message.contains("write host or fleet"), "{message}");
         let message = error_text("store = 'main'\n[store.main]\nurl = 'memory:'\n");

@@ -195,6 +195,7 @@ impl Guard {
                 let text = Mistake::RepeatedPart.text(&[]);
                 tracing::warn!(target: "leasehold::db", name = %self.holder.lease().name(), "{text}");
             }
+            self.holder.restart_time_limit();
             return Ok(Start::Work);
         };
         let replay = self.holder.replay(&row).map_err(Stop::Refused)?;

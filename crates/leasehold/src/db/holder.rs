@@ -8,8 +8,8 @@ use leasehold_fence::work::{self, Row, RowKey, Schema, Verdict};
 
 use super::tenant::{self, Key};
 use crate::client::Leasehold;
-use crate::jobs::idempotent::lock_name;
 use crate::jobs::idempotent::stored::{Replay, Request, Stored, Value};
+use crate::jobs::idempotent::{lock_name, start_time_limit};
 use crate::jobs::outcome::{Committed, Remembered};
 use crate::jobs::run::row_lookup::is_forever;
 use crate::jobs::run::running::SharedCommit;
@@ -58,6 +58,15 @@ impl Holder {
 
     pub(super) fn lease(&self) -> &Lease {
         &self.leases[0]
+    }
+
+    /// Starts the `at_most` of a call again, so that its wait for another caller's transaction does not count.
+    pub(super) fn restart_time_limit(&self) {
+        if let Some(Run { spec, request: Some(_), .. }) = &self.run
+            && let Some(own) = self.leases.last()
+        {
+            start_time_limit(spec.settings(), own, Duration::ZERO);
+        }
     }
 
     /// Returns the marker that a success would write.

@@ -20,7 +20,7 @@ use super::kind::RunKind;
 use super::outcome::{Ending, Remembered, Skip};
 use super::run::job_run::JobRun;
 use super::run::row_lookup::RowLookup;
-use super::settings::JobOptions;
+use super::settings::{JobOptions, JobSettings};
 use crate::client::Leasehold;
 use crate::config::period::Period;
 use crate::config::{LockSettings, OnceAfter, Wait};
@@ -42,11 +42,13 @@ fn wait_or_default(wait: Option<Duration>, ttl: Duration) -> Duration {
     wait.unwrap_or_else(|| ttl.saturating_mul(2).max(MIN_DEFAULT_WAIT))
 }
 
-/// Returns the options of the job behind a call whose lock has this `ttl`.
+/// Returns the options of the job behind a call whose lock has this `ttl`. `at_most` never comes from `file`, because
+/// a pattern that was written for jobs must not free the key of a payment in progress.
 #[must_use]
 pub fn job_options(
     wait: Option<Duration>,
     remember: Option<Duration>,
+    at_most: Option<Duration>,
     ttl: Duration,
     file: &LockSettings,
 ) -> JobOptions {
@@ -58,9 +60,18 @@ pub fn job_options(
         once_after: Some(OnceAfter::Success),
         once_keep: Some(remember.or(configured).unwrap_or(DEFAULT_REMEMBER)),
         wait: (!wait.is_zero()).then_some(Wait::For(wait)),
+        at_most,
         // A configured limit would put every key into the list of jobs.
         overdue: Some(Duration::ZERO),
         ..JobOptions::default()
+    }
+}
+
+/// Has the key of a call released once its `at_most` has passed, counted from `delay` after now. `lease` is the call's own.
+pub(crate) fn start_time_limit(settings: &JobSettings, lease: &Lease, delay: Duration) {
+    if let Some(limit) = settings.at_most {
+        // This fails only if the lease is no longer renewed.
+        drop(lease.set_deadline(Some(limit.saturating_add(delay))));
     }
 }
 
@@ -81,6 +92,7 @@ pub struct Idempotent {
     request: Request,
     wait: Option<Duration>,
     remember: Option<Remember>,
+    at_most: Option<Duration>,
 }
 
 /// How long the result of an idempotent call is kept.
@@ -116,7 +128,7 @@ impl Leasehold {
     pub(crate) fn unchecked_call(&self, key: &str) -> Idempotent {
         let name = lock_name(key);
         let job = Job::new(self, name.as_ref().map_or("", |name| name.as_str())).with(|_| name.map(drop));
-        Idempotent { job, request: Request::default(), wait: None, remember: None }
+        Idempotent { job, request: Request::default(), wait: None, remember: None, at_most: None }
     }
 }
 
@@ -150,6 +162,17 @@ impl Idempotent {
     /// refuses such a call, because a lock store is no place for permanent records.
     pub fn remember_forever(self) -> Self {
         Self { remember: Some(Remember::Forever), ..self }
+    }
+
+    /// Frees the key once the work has run for `limit`, so that a retry can run beside work that hangs. By default, and
+    /// with zero, the key stays held until the work returns. The configuration never sets this.
+    ///
+    /// The lease is then lost with [`HeldTooLong`](crate::LostReason::HeldTooLong), but the work is not cancelled: if it
+    /// succeeds after all, it stores its result, unless another caller has. To stop it, have it watch [`Lease::lost`].
+    ///
+    /// With [`run_in`](Self::run_in), a retry also waits for the first transaction to end, so the work still commits once.
+    pub fn at_most(self, limit: Duration) -> Self {
+        Self { at_most: Some(limit), ..self }
     }
 
     /// Sets how long other callers are blocked if this machine dies during the work. See [`Lock::ttl`].
@@ -240,7 +263,7 @@ impl Idempotent {
             // Only the row is kept for ever. Its marker lasts as long as by default.
             Some(Remember::Forever) | None => None,
         };
-        let resolved = job_options(self.wait, remember, ttl, &self.job.file());
+        let resolved = job_options(self.wait, remember, self.at_most, ttl, &self.job.file());
         Ok(self.job.clone().set(|options| *options = resolved))
     }
 
@@ -267,6 +290,12 @@ impl Idempotent {
         let file = job.file();
         let busy = match job.begin_as(job.spec(&file)?.with_row_lookup(row_lookup), &file).await? {
             ControlFlow::Continue(run) => {
+                // With `db`, it may yet wait for another caller's transaction. The limit starts again after that.
+                let delay = if row_lookup.is_some() { self.resolved_wait()? } else { Duration::ZERO };
+                // A lease that is borrowed from an enclosing run comes first.
+                if let Some(own) = run.leases().last() {
+                    start_time_limit(run.spec().settings(), own, delay);
+                }
                 return Ok(ControlFlow::Continue(IdempotentRun { run, request: self.request.clone() }));
             }
             ControlFlow::Break(Skip::Done { remembered, .. }) => {

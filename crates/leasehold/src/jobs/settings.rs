@@ -410,7 +410,21 @@ impl JobSettings {
     pub fn apply_to(&self, lock: Lock, client: &Leasehold) -> Lock {
         let has_cooldown = !self.at_least.is_zero() && client.capabilities().lock_delay;
         let lock = if has_cooldown { lock.at_least(self.at_least_after_death()) } else { lock };
-        self.at_most.into_iter().fold(lock.for_job(), Lock::max_hold)
+        self.limit_hold(lock.for_job())
+    }
+
+    /// Gives a lock the run's time limit.
+    pub(crate) fn limit_hold(&self, lock: Lock) -> Lock {
+        match self.max_hold() {
+            Some(limit) => lock.max_hold(limit),
+            None => lock,
+        }
+    }
+
+    /// Returns when its lease is no longer renewed, which leaves the work until the expiry to stop. The work of a call
+    /// is not stopped, so its lease gets a deadline instead, which frees the key at once.
+    pub(crate) fn max_hold(&self) -> Option<Duration> {
+        if self.kind == RunKind::Call { None } else { self.at_most }
     }
 
     /// Returns the cooldown that the store should apply if the run dies.

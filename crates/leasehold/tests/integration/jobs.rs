@@ -3,6 +3,7 @@
 mod alerts;
 mod blocked;
 mod bursts;
+mod call_limits;
 mod coverage;
 pub(crate) mod db;
 mod deaths;

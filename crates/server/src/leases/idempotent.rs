@@ -49,12 +49,12 @@ impl Leases {
         options: AcquireOptions,
         owner: Owner,
     ) -> Result<Request> {
-        let AcquireOptions { ttl, wait, note, holder, fingerprint, remember, .. } = options.clone();
-        let plain = AcquireOptions { ttl, wait, note, holder, ..AcquireOptions::default() };
+        let AcquireOptions { ttl, wait, note, holder, at_most, fingerprint, remember, .. } = options.clone();
+        let plain = AcquireOptions { ttl, wait, note, holder, at_most, ..AcquireOptions::default() };
         let idempotent = options.idempotent;
         if options != (AcquireOptions { idempotent, fingerprint, remember, ..plain.clone() }) {
             return Err(Problem::invalid(
-                "idempotent can be combined only with fingerprint, remember, ttl, wait, note and holder",
+                "idempotent can be combined only with fingerprint, remember, at_most, ttl, wait, note and holder",
             ));
         }
         let file = self.config.lock(name.as_str());
@@ -62,7 +62,8 @@ impl Leases {
         let has_wait = plain.wait.is_some();
         let request = self.request(name, AcquireOptions { ttl, ..plain }, owner)?;
         let remember = options.remember.map(|text| duration("remember", &text)).transpose()?;
-        let job = job_options(has_wait.then_some(request.wait), remember, request.ttl, &file);
+        let at_most = options.at_most.map(|text| duration("at_most", &text)).transpose()?;
+        let job = job_options(has_wait.then_some(request.wait), remember, at_most, request.ttl, &file);
         let settings = JobSettings::resolve(job, &file).map_err(Error::from)?;
         settings.check().map_err(Error::from)?;
         let fingerprint =

@@ -38,7 +38,7 @@ pub(crate) struct AcquireOptions {
     pub(crate) holder: Option<String>,
     /// Whether to share the lock with other readers.
     pub(crate) shared: Option<bool>,
-    /// The number of holders that the lock admits. All clients must give the same number.
+    /// The number of holders that the lock admits. While clients give different numbers, the lowest applies.
     #[schemars(range(min = 1))]
     pub(crate) slots: Option<u32>,
     /// Whether waiters are served strictly in order. Across servers, this holds for the first 64 of each.
@@ -60,7 +60,7 @@ pub(crate) struct AcquireOptions {
     pub(crate) tz: Option<String>,
     /// For how long after the grant other runs are kept out, even after a release.
     pub(crate) at_least: Option<String>,
-    /// The job's time limit, after which the lease cannot be renewed.
+    /// The time limit of a job or an idempotent call, after which the lease cannot be renewed.
     pub(crate) at_most: Option<String>,
     /// The time without a success after which the job is overdue.
     pub(crate) overdue: Option<String>,
@@ -72,7 +72,7 @@ pub(crate) struct AcquireOptions {
     pub(crate) retry_delay: Option<String>,
     /// Whether the name is an idempotency key: the release takes a `result`, and a repeated acquire is refused with it.
     /// The default `wait` is then twice the `ttl`, and at least `10s`. The only other options allowed are `fingerprint`,
-    /// `remember`, `ttl`, `wait`, `note` and `holder`.
+    /// `remember`, `at_most`, `ttl`, `wait`, `note` and `holder`.
     pub(crate) idempotent: Option<bool>,
     /// What identifies the request's content, with `idempotent`. The same key with another fingerprint gets status 422.
     pub(crate) fingerprint: Option<String>,

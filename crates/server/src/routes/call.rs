@@ -177,7 +177,12 @@ impl Call {
             Some(_) => Err("expected a JSON object".to_owned()),
         };
         parsed.map_err(|problem| {
-            Problem::invalid(format!("invalid body: {problem}")).hint(format!("write it like {example}"))
+            let hint = if problem.starts_with("unknown field `max_hold`") {
+                "the time limit of an acquire is at_most".to_owned()
+            } else {
+                format!("write it like {example}")
+            };
+            Problem::invalid(format!("invalid body: {problem}")).hint(hint)
         })
     }
 

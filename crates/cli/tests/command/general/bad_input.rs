@@ -23,6 +23,7 @@ const TABLE: &[(&str, i32, &[&str])] = &[
     ("run a --scope world", 64, &["LH0005", "write host or fleet"]),
     ("run a --color pink", 64, &["LH0005", "auto, always or never"]),
     ("run a --retry 2", 64, &["LH0001", "unknown flag --retry; did you mean --retries?"]),
+    ("run a --max-hold=1m", 64, &["LH0001", "did you mean --at-most?"]),
     ("run a --retry-count=2", 64, &["LH0001", "did you mean --retries?"]),
     ("run a --retry-dely 2s", 64, &["LH0001", "did you mean --retry-delay?"]),
     ("run a --no-more 1h", 64, &["LH0001", "unknown flag --no-more"]),

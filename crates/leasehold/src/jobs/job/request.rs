@@ -189,7 +189,7 @@ impl Job {
         let group = self.enclosing.as_ref().map_or("", |enclosing| &enclosing.group);
         let name = outer.turn_name(&self.name, group)?;
         let lock = Lock::new(self.client.client.clone(), name.within(self.client.namespace())).for_job();
-        let lock = spec.settings().at_most.into_iter().fold(lock, Lock::max_hold);
+        let lock = spec.settings().limit_hold(lock);
         // The run has read the same rules, but cannot know this option.
         if self.options.as_ref().is_ok_and(|options| options.at_least.is_some_and(|time| !time.is_zero())) {
             self.report_ignored_within(outer, "the job's at_least", "give that run --at-least instead")?;

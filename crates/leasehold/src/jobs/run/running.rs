@@ -62,7 +62,7 @@ impl Running {
     ) -> Self {
         let started_at = client.clock().now();
         let started_at_wall = client.clock().wall_micros();
-        Self { client: client.clone(), started, waited, started_at, started_at_wall, stop, _open: open }
+        Self { client: client.for_run(), started, waited, started_at, started_at_wall, stop, _open: open }
     }
 
     fn name(&self) -> &LockName {
@@ -122,7 +122,7 @@ impl Running {
     /// Fails the attempt at its time limit, even if its work cannot be interrupted. Its lease expires some time after
     /// that, and a standby would take an attempt without an ending for one that has died.
     pub(super) fn watch_limit(&self, leases: &[Lease], working: &CancellationToken) {
-        if self.started.spec().settings.at_most.is_none() {
+        if self.started.spec().settings.max_hold().is_none() {
             return;
         }
         let run = self.clone();

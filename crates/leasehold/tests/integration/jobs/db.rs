@@ -1,5 +1,6 @@
 //! Work that commits exactly once, with its data in SQLite.
 
+mod call_limits;
 mod defaults;
 mod job_rows;
 mod nested;

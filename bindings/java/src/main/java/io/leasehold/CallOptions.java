@@ -7,6 +7,7 @@ record CallOptions(
         Fingerprint fingerprint,
         Duration waitFor,
         Remember remember,
+        Duration atMost,
         Duration ttl,
         String note,
         boolean withoutDb,
@@ -14,7 +15,7 @@ record CallOptions(
         String canonical,
         String function) {
     static final CallOptions DEFAULTS =
-            new CallOptions(null, null, new Remember.For(null), null, null, false, false, null, null);
+            new CallOptions(null, null, new Remember.For(null), null, null, null, false, false, null, null);
 
     /** The option's text, which may be absent. */
     record Fingerprint(String content) {
@@ -35,41 +36,54 @@ record CallOptions(
 
     CallOptions withFingerprint(String value) {
         return new CallOptions(
-                new Fingerprint(value), waitFor, remember, ttl, note, withoutDb, verbatim, canonical, function);
+                new Fingerprint(value), waitFor, remember, atMost, ttl, note, withoutDb, verbatim, canonical, function);
     }
 
     CallOptions withWait(Duration value) {
-        return new CallOptions(fingerprint, value, remember, ttl, note, withoutDb, verbatim, canonical, function);
+        return new CallOptions(
+                fingerprint, value, remember, atMost, ttl, note, withoutDb, verbatim, canonical, function);
     }
 
     CallOptions withRemember(Duration value) {
         return new CallOptions(
-                fingerprint, waitFor, new Remember.For(value), ttl, note, withoutDb, verbatim, canonical, function);
+                fingerprint, waitFor, new Remember.For(value), atMost, ttl, note, withoutDb, verbatim, canonical,
+                function);
     }
 
     CallOptions withRememberForever() {
         return new CallOptions(
-                fingerprint, waitFor, new Remember.Forever(), ttl, note, withoutDb, verbatim, canonical, function);
+                fingerprint, waitFor, new Remember.Forever(), atMost, ttl, note, withoutDb, verbatim, canonical,
+                function);
+    }
+
+    CallOptions withAtMost(Duration value) {
+        return new CallOptions(
+                fingerprint, waitFor, remember, value, ttl, note, withoutDb, verbatim, canonical, function);
     }
 
     CallOptions withTtl(Duration value) {
-        return new CallOptions(fingerprint, waitFor, remember, value, note, withoutDb, verbatim, canonical, function);
+        return new CallOptions(
+                fingerprint, waitFor, remember, atMost, value, note, withoutDb, verbatim, canonical, function);
     }
 
     CallOptions withNote(String value) {
-        return new CallOptions(fingerprint, waitFor, remember, ttl, value, withoutDb, verbatim, canonical, function);
+        return new CallOptions(
+                fingerprint, waitFor, remember, atMost, ttl, value, withoutDb, verbatim, canonical, function);
     }
 
     CallOptions outsideTransactions() {
-        return new CallOptions(fingerprint, waitFor, remember, ttl, note, true, verbatim, canonical, function);
+        return new CallOptions(
+                fingerprint, waitFor, remember, atMost, ttl, note, true, verbatim, canonical, function);
     }
 
     CallOptions withVerbatim() {
-        return new CallOptions(fingerprint, waitFor, remember, ttl, note, withoutDb, true, canonical, function);
+        return new CallOptions(
+                fingerprint, waitFor, remember, atMost, ttl, note, withoutDb, true, canonical, function);
     }
 
     CallOptions describedAs(String method, String content) {
-        return new CallOptions(fingerprint, waitFor, remember, ttl, note, withoutDb, verbatim, content, method);
+        return new CallOptions(
+                fingerprint, waitFor, remember, atMost, ttl, note, withoutDb, verbatim, content, method);
     }
 
     Request write(Request request) {
@@ -79,6 +93,6 @@ record CallOptions(
         } else {
             request.text("FOREVER");
         }
-        return request.duration(ttl).text(canonical).text(note);
+        return request.duration(atMost).duration(ttl).text(canonical).text(note);
     }
 }

@@ -94,6 +94,18 @@ public final class IdempotentCall {
     }
 
     /**
+     * Frees the key for a retry once the work has run for this long. By default, the key stays held until the work
+     * returns. The lease is then {@linkplain Lease#onLost lost}, but the work is not interrupted: if it returns after
+     * all, it stores its result, unless another caller has.
+     *
+     * @param limit the time limit
+     * @return a copy with this option
+     */
+    public IdempotentCall atMost(Duration limit) {
+        return with(options.withAtMost(Arguments.duration(limit, "atMost")));
+    }
+
+    /**
      * Sets how soon a waiting caller takes over from one that dies. The default is 30 s.
      *
      * @param time the TTL

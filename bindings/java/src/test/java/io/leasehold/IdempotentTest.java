@@ -40,6 +40,22 @@ class IdempotentTest extends WithClients {
         throw new AssertionError("the work was repeated");
     }
 
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void atMostFreesTheKeyAndLateWorkStoresItsResultUnlessARetryHas(boolean isRetried) throws Exception {
+        String late = client.idempotent("pay").ttl(Duration.ofHours(1)).atMost(Duration.ofSeconds(1)).run(lease -> {
+            until(() -> isFree("pay"));
+            assertThat(assertThrows(LeaseLostException.class, lease::check).reason())
+                    .isEqualTo(LeaseLostException.Reason.HELD_TOO_LONG);
+            if (isRetried) {
+                other.idempotent("pay").run(retry -> "retry");
+            }
+            return "late";
+        });
+        assertThat(late).isEqualTo("late");
+        assertThat(other.idempotent("pay").run(IdempotentTest::repeated)).isEqualTo(isRetried ? "retry" : "late");
+    }
+
     @Test
     void concurrentCallersOnRedisGetOneResult() throws Exception {
         String key = Environment.newName();

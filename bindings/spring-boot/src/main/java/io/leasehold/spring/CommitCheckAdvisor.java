@@ -69,7 +69,8 @@ final class CommitCheckAdvisor extends DefaultPointcutAdvisor {
 
     private static void checkBeforeCommit(MethodCall call, List<Lease> leases, boolean isCallers) {
         for (Lease lease : leases) {
-            if (!(isCallers && call.isUnrelated(lease))) {
+            boolean isUnrelated = isCallers && call.isUnrelated(lease);
+            if (!isUnrelated && !call.isBackedByRow(lease)) {
                 Transactions.checkBeforeCommit(lease, isCallers);
             }
         }

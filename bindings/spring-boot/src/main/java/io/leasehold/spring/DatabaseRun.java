@@ -2,6 +2,7 @@ package io.leasehold.spring;
 
 import io.leasehold.BusyException;
 import io.leasehold.JobResult;
+import io.leasehold.Lease;
 import io.leasehold.SpringWork;
 import java.util.Map;
 import java.util.Optional;
@@ -50,6 +51,11 @@ final class DatabaseRun {
 
     Kind kind() {
         return kind;
+    }
+
+    /** Returns whether this is an idempotent call, and the lease is that of its key. */
+    boolean hasKey(Lease lease) {
+        return kind == Kind.CALL && work.lease() == lease;
     }
 
     /** Adds the work to the method's transaction. */

@@ -54,6 +54,14 @@ public @interface Idempotent {
      */
     String remember() default "";
 
+    /**
+     * {@return the time after which the key is freed for a retry} The default is no limit.
+     *
+     * <p>The method is not interrupted. If it returns after all, it stores its result, unless another caller has. A
+     * {@code @Transactional} method without {@link #db} is rolled back instead, because a retry may have committed.
+     */
+    String atMost() default "";
+
     /** {@return how soon a caller takes over from a node that dies} The default is the property's. */
     String ttl() default "";
 

@@ -17,8 +17,9 @@ import org.springframework.expression.EvaluationException;
 
 /** An {@link Idempotent} method whose declaration has been checked. */
 record IdempotentMethod(String title, NameExpression key, Optional<NameExpression> fingerprint,
-        Optional<Duration> waitFor, UnaryOperator<IdempotentCall> remember, Optional<Duration> ttl, String note,
-        Type result, Optional<DatabaseUse> db, boolean isWithoutDb, boolean isVerbatim) {
+        Optional<Duration> waitFor, UnaryOperator<IdempotentCall> remember, Optional<Duration> atMost,
+        Optional<Duration> ttl, String note, Type result, Optional<DatabaseUse> db, boolean isWithoutDb,
+        boolean isVerbatim) {
 
     /** Throws {@link IllegalStateException} if the method would run unlocked, or its result could not be replayed. */
     static IdempotentMethod of(Method method, Class<?> beanClass, UnaryOperator<String> placeholders) {
@@ -43,6 +44,7 @@ record IdempotentMethod(String title, NameExpression key, Optional<NameExpressio
             return new IdempotentMethod(title, key, fingerprint,
                     Declarations.duration("waitFor", placeholders.apply(idempotent.waitFor())),
                     readRemember(placeholders.apply(idempotent.remember()), idempotent.db()),
+                    Declarations.duration("atMost", placeholders.apply(idempotent.atMost())),
                     Declarations.ttl(placeholders.apply(idempotent.ttl())),
                     placeholders.apply(idempotent.note()), result,
                     DatabaseUse.of(title, idempotent.db(), placeholders.apply(idempotent.maxIdle()), method, beanClass),
@@ -74,6 +76,7 @@ record IdempotentMethod(String title, NameExpression key, Optional<NameExpressio
             call = call.withoutDb();
         }
         call = waitFor.map(call::waitFor).orElse(call);
+        call = atMost.map(call::atMost).orElse(call);
         if (!note.isBlank()) {
             call = call.note(note);
         }

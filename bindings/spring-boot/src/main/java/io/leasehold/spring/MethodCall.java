@@ -100,6 +100,11 @@ final class MethodCall {
         return unrelated.contains(lease);
     }
 
+    /** Returns whether the lease is that of a key with {@code db}, whose row excludes every other run without it. */
+    boolean isBackedByRow(Lease lease) {
+        return databaseRuns.stream().anyMatch(run -> run.hasKey(lease));
+    }
+
     void noteUnfenced(Lease lease) {
         unfenced = lease;
     }

@@ -56,6 +56,11 @@ class DatabaseTest extends WithLedger {
             return work.call();
         }
 
+        @Idempotent(value = "'limited'", atMost = "1s", ttl = "1h", db = true)
+        public String limited(Callable<String> work) throws Exception {
+            return work.call();
+        }
+
         @Locked(value = "#each", each = "{'a', 'b'}", waitFor = "0s", db = true)
         public String move(Callable<String> work) throws Exception {
             return work.call();
@@ -208,6 +213,25 @@ class DatabaseTest extends WithLedger {
                 bank.nested(this::book);
             });
             assertThat(isMarked("nested")).isTrue();
+            assertThat(ledger.effects()).isEqualTo(1);
+        });
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aCallThatOutlastsAtMostFreesItsKeyAndCommitsOnce(boolean isJoined) throws Exception {
+        withBank("postgres", () -> {
+            Check call = () -> bank.limited(() -> {
+                Await.until(() -> isFree("limited"));
+                return book();
+            });
+            if (isJoined) {
+                inTransaction(true, call);
+            } else {
+                call.run();
+            }
+            assertThat(isMarked("limited")).isTrue();
+            bank.limited(this::book);
             assertThat(ledger.effects()).isEqualTo(1);
         });
     }

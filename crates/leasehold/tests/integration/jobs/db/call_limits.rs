@@ -1,0 +1,29 @@
+//! The time limit of an idempotent call with `db`.
+
+use std::time::Duration;
+
+use futures_util::future::join;
+use leasehold::sim::Sim;
+use leasehold::{Lease, LostReason};
+use rusqlite::Connection;
+use tokio::sync::oneshot;
+
+use super::super::{DAY, MINUTE};
+use super::Shop;
+use crate::support::is_free;
+
+#[tokio::test]
+async fn work_that_outlasts_its_limit_commits() {
+    let sim = Sim::new();
+    let mut shop = Shop::new();
+    let pay = sim.client().idempotent("pay").at_most(MINUTE);
+    let work = async |lease: &Lease, shop: &mut Shop| {
+        sim.advance(MINUTE).await;
+        assert_eq!(lease.check().unwrap_err().reason, LostReason::HeldTooLong);
+        assert!(is_free(&sim.host("b"), "pay").await);
+        shop.book()
+    };
+    assert_eq!(pay.run_in(&mut shop, work).await.unwrap().unwrap(), 1);
+    assert_eq!(pay.run_in(&mut shop, async |_, shop| shop.book()).await.unwrap().unwrap(), 1);
+    assert_eq!(shop.payments(), 1);
+}
