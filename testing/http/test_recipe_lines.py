@@ -414,7 +414,9 @@ def test_every_line_has_one_class() -> None:
     without_lines = [file for file in files() if not lines_of(file)]
     # test_notify_command.py runs these.
     scripts = ["notify/mail.sh", "notify/pagerduty.sh"]
-    assert without_lines == ["kubernetes/role.yaml", *scripts, "systemd/report.timer"]
+    # The Python package's test_recipes.py runs these.
+    pages = ["debounce.md", "single-flight.md"]
+    assert without_lines == sorted(["kubernetes/role.yaml", *scripts, *pages, "systemd/report.timer"])
 
 
 @pytest.mark.parametrize("case", CASES)
