@@ -70,6 +70,7 @@ export! {
     Java_io_leasehold_Native_takeMetrics => meter::take,
     Java_io_leasehold_Native_inspect => client::inspect,
     Java_io_leasehold_Native_list => client::list,
+    Java_io_leasehold_Native_reset => client::reset,
     Java_io_leasehold_Native_breakLease => client::break_lease,
     Java_io_leasehold_Native_acquire => lease::acquire,
     Java_io_leasehold_Native_check => lease::check,

@@ -2,7 +2,7 @@
 
 use futures_util::FutureExt as _;
 use leasehold::bindings::{
-    self, Login, connect_configured, list_short_names, shares_shedlock, shedlock_needs_utc,
+    self, Login, connect_configured, counters, list_short_names, shares_shedlock, shedlock_needs_utc,
 };
 use leasehold::{Builder, ConfigError, Leasehold, Result, Secret, Token};
 
@@ -44,6 +44,7 @@ pub fn connect(password_source: Handle, mut request: Request<'_>) -> Result<Repl
     let builder = if password_source == 0 { builder } else { password::ask(builder, password_source) };
     let meter = request.flag().then(Meter::new);
     let builder = meter.iter().fold(builder, |builder, meter| builder.observer(meter.clone()));
+    let builder = if request.flag() { counters::enable(builder) } else { builder };
     let builder = match request.duration() {
         Some(interval) => builder.circuit_breaker(interval),
         None => builder,
@@ -142,6 +143,18 @@ pub fn list(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     call::start(async move {
         Ok(Reply::done().list(list_short_names(&client, &prefix).await?, |reply, name| reply.text(&name)))
     })
+}
+
+/// Starts a call that empties the store `memory:`.
+pub fn reset(client: Handle, _: Request<'_>) -> Result<Reply> {
+    let client = get(client)?;
+    call::start(async move { client.reset().await.map(|()| Reply::done()) })
+}
+
+/// Replies with all counters. They have no series unless the client is open.
+pub fn read_counters(client: Handle, _: Request<'_>) -> Result<Reply> {
+    let client = CLIENTS.read(client, Leasehold::clone);
+    Ok(Reply::done().list(counters::read(client.as_ref()), convert::counter))
 }
 
 /// Starts a call that ends the lease with this token, and says whether there was one.

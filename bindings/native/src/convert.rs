@@ -2,6 +2,7 @@
 
 use std::any::Any;
 
+use leasehold::bindings::counters::Counter;
 use leasehold::bindings::leases::reason_name;
 use leasehold::{Busy, Code, Cooldown, Entry, Error, Holder, Snapshot, Token};
 
@@ -65,8 +66,10 @@ fn busy(reply: Reply, busy: &Busy) -> Reply {
     cooldown(reply.list(&busy.holder, holder), busy.closed.as_ref()).text(busy.name.as_str())
 }
 
+/// Writes the holders, the waiters, the cooldown, and a semaphore's limit or 0.
 pub(crate) fn snapshot(reply: Reply, snapshot: &Snapshot) -> Reply {
-    cooldown(reply.list(&snapshot.holders, entry).list(&snapshot.waiters, entry), snapshot.closed.as_ref())
+    let reply = reply.list(&snapshot.holders, entry).list(&snapshot.waiters, entry);
+    cooldown(reply, snapshot.closed.as_ref()).number(snapshot.limit().map_or(0, i64::from))
 }
 
 fn cooldown(reply: Reply, cooldown: Option<&Cooldown>) -> Reply {
@@ -86,4 +89,12 @@ fn entry(reply: Reply, entry: &Entry) -> Reply {
     let reply = reply.text(&owner.host).text(&owner.user).number(owner.pid.into()).text(&owner.program);
     let token = token.map_or(0, |token| token.get().cast_signed());
     reply.text(note.text().unwrap_or_default()).number(token).duration(Some(*age)).duration(Some(*left))
+}
+
+/// The numbers are text, because a sum of seconds is no integer.
+pub(crate) fn counter(reply: Reply, counter: Counter) -> Reply {
+    let Counter { name, help, label_names, series } = counter;
+    reply.text(&name).text(&help).list(label_names, Reply::text).list(series, |reply, (values, number)| {
+        values.iter().fold(reply, |reply, value| reply.text(value)).text(&number.to_string())
+    })
 }

@@ -35,6 +35,8 @@ const OPERATIONS: &[(&str, Operation)] = &[
     ("newPasswordSource", password::new_source),
     ("answerPassword", password::answer),
     ("inspect", client::inspect),
+    ("reset", client::reset),
+    ("readCounters", client::read_counters),
     ("newScope", scope::new),
     ("forgetScope", scope::forget),
     ("acquire", lease::acquire),

@@ -12,6 +12,7 @@ import type { DatabaseLock, Lock, ReadWriteLock } from "./lock";
 import { LockFactory, lockName } from "./lock-factory";
 import type { LockOptions } from "./lock-options";
 import { Request } from "./message";
+import { type Metric, readMetrics } from "./metrics";
 import { invoke, NO_HANDLE } from "./native";
 import { LockScope } from "./reentrant";
 
@@ -137,7 +138,7 @@ export class Client implements AsyncDisposable {
     return this.#locks.readWrite(name, options);
   }
 
-  /** Returns a lock that up to `permits` callers may hold. Every caller must give the same number. */
+  /** Returns a lock that up to `permits` callers may hold. While callers give different numbers, the lowest applies. */
   semaphore(name: string, permits: number, options?: LockOptions & WithoutDb): Lock {
     return this.#locks.semaphore(name, permits, options);
   }
@@ -185,6 +186,24 @@ export class Client implements AsyncDisposable {
    */
   async inspect(name: string): Promise<Snapshot> {
     return readSnapshot(await this.#connection.call("inspect", new Request().text(lockName(name))));
+  }
+
+  /**
+   * Returns this client's counters, by their names in Prometheus. It makes no request. They have no series before the
+   * client's first call, or after `close`.
+   */
+  metrics(): Record<string, Metric> {
+    return readMetrics(invoke("readCounters", this.#connection.currentHandle));
+  }
+
+  /**
+   * Empties the store `memory:`, so that tests can share one client. Call it before each test.
+   *
+   * Holders lose their leases, and existing locks and jobs keep working. It stops nothing else: a waiter gets its lock,
+   * and a job or call that is in progress stores nothing when it ends. On any other store, it rejects and removes nothing.
+   */
+  async reset(): Promise<void> {
+    await this.#connection.call("reset", new Request());
   }
 
   /**

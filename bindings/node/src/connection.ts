@@ -68,6 +68,8 @@ async function open(settings: Settings, inContext: Context): Promise<Opened> {
   request.text(user).text(typeof password === "string" ? password : undefined);
   // The JVM's trust store, its two warnings and its metrics do not apply.
   request.text(undefined).text(undefined).text(undefined).flag(false);
+  // The client keeps the counters of `metrics()`.
+  request.flag(true);
   request.duration(circuitBreaker).number(strict === undefined ? STRICT_UNSET : Number(strict));
   const stops: (() => unknown)[] = [listenToLog()];
   const forget = (): void => {

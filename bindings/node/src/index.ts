@@ -45,6 +45,7 @@ export type { AcquiredLease, Lease } from "./lease";
 export type { DatabaseLock, Lock, ReadWriteLock } from "./lock";
 export type { AcquireOptions, LockBusy, LockOptions, LockOutcome } from "./lock-options";
 export { type Logger, setLogger } from "./log";
+export type { Metric } from "./metrics";
 export type { LockScope } from "./reentrant";
 export type { Json } from "./result";
 export type { Schedule } from "./schedule";

@@ -22,6 +22,8 @@ export type Operation =
   | "newPasswordSource"
   | "answerPassword"
   | "inspect"
+  | "reset"
+  | "readCounters"
   | "newScope"
   | "forgetScope"
   | "acquire"

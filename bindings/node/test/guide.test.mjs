@@ -1,4 +1,4 @@
-// Type-checks and runs every sample of docs/guide/node.md and docs/reference/node.md.
+// Type-checks and runs every sample of the Node.js guide, its reference, and the page on metrics.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -13,6 +13,7 @@ import { NestFactory } from "@nestjs/core";
 import { Queue } from "bullmq";
 import Redis from "ioredis";
 import { BusyError, FingerprintMismatchError, LeaseLostError, setLogger } from "leasehold";
+import { register } from "prom-client";
 import { Mutex, TimeoutError } from "redis-semaphore";
 import Redlock, { ExecutionError } from "redlock";
 
@@ -24,6 +25,7 @@ import {
   isFree,
   PACKAGE,
   REDIS,
+  runScript,
   SHORT,
   stall,
   startScript,
@@ -38,7 +40,7 @@ process.env.LEASEHOLD_STRICT = "1";
 
 const [SERVER] = REDIS.split("?");
 
-const samples = new Samples("guide/node.md", "reference/node.md");
+const samples = new Samples("guide/node.md", "reference/node.md", "reference/metrics.md");
 const runSample = async (text, replacements) => import(samples.compile(text, replacements));
 
 /** Gives the samples the globals of `guide.d.ts` that a test needs. Returns their client. */
@@ -341,6 +343,32 @@ test("the migration's URLs share a key with node-redlock and with redis-semaphor
     await theirs.release();
     await client.lock(key).run({ wait: 0 }, () => {});
   }
+});
+
+test("a daily job runs in each test of a shared client", async () => {
+  const sample = samples.compile("client.reset()");
+  const script = `globalThis.client = connect("memory:");
+    await import("${sample}");
+    await import("${sample}?again");`;
+  const { stdout } = await runScript(script, { flags: ["--test-reporter=tap"], env: { NODE_TEST_CONTEXT: undefined } });
+  assert.match(stdout, /^# pass 2$/m);
+});
+
+test("prom-client shows the counters at each scrape", async (t) => {
+  const client = provide(t);
+  await runSample("prom-client");
+  assert.doesNotMatch(await register.metrics(), /^leasehold/m);
+  for (const count of [1, 2]) {
+    await client.lock("order:17").run(() => {});
+    const lines = (await register.metrics()).split("\n");
+    assert.ok(lines.includes(`leasehold_acquire_total{store="redis",outcome="granted"} ${count}`));
+    assert.ok(lines.includes(`leasehold_hold_seconds_count{store="redis"} ${count}`));
+    assert.ok(lines.includes('leasehold_lost_total{store="redis",reason="expired"} 0'));
+    assert.ok(!lines.some((line) => line.includes("order")));
+  }
+  assert.ok(client.metrics().leasehold_hold_seconds_sum.series[0].value > 0);
+  await client.close();
+  assert.doesNotMatch(await register.metrics(), /^leasehold/m);
 });
 
 test("every sample has run", () => {

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use leasehold::bindings::counters::{self, Counter};
 use leasehold::bindings::mistakes::{is_strict, is_strict_by_default};
 use leasehold::bindings::{Target, close_when_idle, list_short_names};
 use leasehold::{Builder, ConfigError, Leasehold, Result};
@@ -12,6 +13,9 @@ use tokio::sync::OnceCell;
 use crate::call::Call;
 use crate::convert::{check_name, optional_duration, to_exception};
 use crate::process::PerProcess;
+
+/// The name, help, label names and series of a counter.
+type CounterFields = (String, String, Vec<&'static str>, Vec<(Vec<String>, f64)>);
 
 #[derive(Debug, Default)]
 struct Settings {
@@ -48,7 +52,7 @@ impl Connection {
         let Settings { target, circuit_breaker, program, is_strict } = &*self.settings;
         let target =
             target.as_ref().ok_or_else(|| ConfigError::new("a simulation cannot be used after a fork"))?;
-        let builder = Leasehold::builder().program(program).strict(*is_strict);
+        let builder = counters::enable(Leasehold::builder()).program(program).strict(*is_strict);
         target.connect(circuit_breaker.iter().copied().fold(builder, Builder::circuit_breaker)).await
     }
 }
@@ -135,6 +139,17 @@ impl Client {
     fn list(&self, py: Python<'_>, prefix: String) -> Call {
         let connection = self.connection(py);
         Call::new(async move { list_short_names(connection.client().await?, &prefix).await })
+    }
+
+    fn reset(&self, py: Python<'_>) -> Call {
+        let connection = self.connection(py);
+        Call::new(async move { connection.client().await?.reset().await })
+    }
+
+    /// The counters of this process.
+    fn counters(&self, py: Python<'_>) -> Vec<CounterFields> {
+        let fields = |Counter { name, help, label_names, series }| (name, help, label_names, series);
+        counters::read(self.connection(py).opened()).into_iter().map(fields).collect()
     }
 }
 

@@ -188,6 +188,7 @@ def test_a_new_django_project(project):
     assert "Ran 1 test" in shell(DJANGO_COMMANDS + "python manage.py makemigrations --check")
     # These runs commit, and share a lock store.
     edit("shop/tests.py", "TestCase", "TransactionTestCase")
+    edit("shop/tests.py", "locks.reset()", "pass")
     for _ in range(2):
         assert "Ran 1 test" in shell("python manage.py test")
 

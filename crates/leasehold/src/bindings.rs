@@ -6,6 +6,7 @@ pub mod claim_machine;
 mod client;
 mod closing;
 mod connect;
+pub mod counters;
 pub mod db;
 pub mod detached;
 mod election;

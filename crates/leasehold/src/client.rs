@@ -9,6 +9,7 @@ mod key_prefix;
 pub(crate) mod ledger;
 pub(crate) mod login;
 pub(crate) mod prune;
+mod reset;
 pub(crate) mod schedulers;
 pub(crate) mod shared_read;
 mod together;
@@ -24,8 +25,8 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use leasehold_core::poison::IgnorePoison as _;
 use leasehold_core::{
-    Capabilities, ClaimId, Clock, Code, ConfigError, LivenessHandle, LockName, Op, Owner, Process, Reach,
-    ReleaseMode, Result, Store,
+    Capabilities, ClaimId, Clock, Code, ConfigError, LivenessHandle, LockName, MemoryStore, Op, Owner,
+    Process, Reach, ReleaseMode, Result, Store,
 };
 use tokio::sync::oneshot;
 
@@ -83,6 +84,8 @@ pub struct Leasehold {
     pub(crate) variables: Variables,
     /// The order in which its requests to the ledger are sent, in a burst.
     pub(crate) urgency: Urgency,
+    /// For the client of a run, how often the store had been reset when the run began.
+    pub(crate) resets_before_run: Option<u64>,
 }
 
 /// State shared by all clones of a client.
@@ -91,6 +94,9 @@ pub(crate) struct Client {
     store_name: String,
     capabilities: Capabilities,
     created: Option<String>,
+    /// The store, if it can be reset.
+    memory: Option<MemoryStore>,
+    resets: AtomicU64,
     key_prefix: Option<KeyPrefix>,
     pub(crate) shared: Arc<Shared>,
     handle: OnceLock<Handle>,
@@ -113,12 +119,14 @@ impl Client {
         handle: Option<Handle>,
         key_prefix: Option<&'static str>,
     ) -> Arc<Self> {
-        let Opened { store, created } = opened;
+        let Opened { store, created, memory } = opened;
         Arc::new(Self {
             store_name: store.to_string(),
             capabilities: store.capabilities(),
             store,
             created,
+            memory,
+            resets: AtomicU64::new(0),
             key_prefix: key_prefix.map(KeyPrefix::new),
             shared,
             handle: handle.map_or_else(OnceLock::new, OnceLock::from),

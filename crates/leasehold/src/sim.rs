@@ -181,7 +181,7 @@ impl Sim {
         let builder =
             options(Leasehold::builder()).owner(owner).clock(clock.clone()).idle_counter(idle.clone());
         let builder = builder.observer(Arc::new(activity::EventCounter(self.0.activity.clone())));
-        let client = builder.store(wire.clone());
+        let client = builder.with_totals().store(wire.clone());
         hosts.push(Host { name: name.to_owned(), client: client.clone(), clock, wire, idle, frozen: false });
         client
     }

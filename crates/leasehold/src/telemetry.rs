@@ -2,5 +2,7 @@
 
 pub(crate) mod event;
 pub(crate) mod log;
+mod measure;
 #[cfg(feature = "metrics")]
 pub(crate) mod metrics;
+pub(crate) mod totals;

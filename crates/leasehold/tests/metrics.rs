@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use leasehold::bindings::counters;
 use leasehold::sim::{InjectedFault, Sim};
 use leasehold::{
     Error, Event, Leasehold, LostReason, Metrics, Observer as _, Op, Scheme, StoreError, StoreErrorKind,
@@ -128,6 +129,7 @@ async fn metrics_are_recorded_with_low_cardinality_labels() {
     of("leasehold_store_request_seconds{op=claim,outcome=failed,store=memory}");
     of("leasehold_store_request_seconds{op=renew,outcome=unknown,store=memory}");
     of("leasehold_store_request_seconds{class=order,op=release,outcome=done,store=memory}");
+    assert_same_counters(&client, &all);
 
     // The table in the docs must list every metric.
     let page = include_str!("../src/telemetry/metrics.rs");
@@ -136,6 +138,47 @@ async fn metrics_are_recorded_with_low_cardinality_labels() {
         assert!(page.contains(&format!("/// | `{name}` |")), "{name} is not in the table");
         assert!(all.contains_key(&format!("described {name}")), "{name} has no description");
         assert!(!key.contains("order:") && !key.contains("=x"), "a name in a label: {key}");
+    }
+}
+
+/// Checks that Python and Node.js would read from `client` what has been recorded without a class.
+fn assert_same_counters(client: &Leasehold, recorded: &BTreeMap<String, (u64, f64)>) {
+    let mut expected = BTreeMap::new();
+    for (key, (count, sum)) in recorded.iter().filter(|(key, _)| key.contains('{') && !key.contains("class="))
+    {
+        if key.contains("_seconds{") {
+            expected.insert(key.replace('{', "_count{"), *count as f64);
+            expected.insert(key.replace('{', "_sum{"), *sum);
+        } else {
+            expected.insert(key.clone(), *count as f64);
+        }
+    }
+    let counted = series_of(client);
+    for key in counted.keys().chain(expected.keys()) {
+        let difference = counted[key] - expected.get(key).unwrap_or(&0.0);
+        assert!(difference.abs() < 1e-6, "{key} differs by {difference}");
+    }
+}
+
+fn series_of(client: &Leasehold) -> BTreeMap<String, f64> {
+    let mut all = BTreeMap::new();
+    for counter in counters::read(Some(client)) {
+        for (values, number) in counter.series {
+            let pairs = counter.label_names.iter().zip(values);
+            let mut labels: Vec<_> = pairs.map(|(name, value)| format!("{name}={value}")).collect();
+            labels.sort();
+            all.insert(format!("{}{{{}}}", counter.name, labels.join(",")), number);
+        }
+    }
+    all
+}
+
+#[test]
+fn every_counted_series_starts_at_zero() {
+    let fresh = series_of(&counters::enable(Leasehold::builder()).memory());
+    for line in include_str!("metrics.txt").lines().filter(|line| line.contains("_total{")) {
+        let (series, _) = line.split_once(' ').unwrap();
+        assert_eq!(fresh.get(series), Some(&0.0), "{series}");
     }
 }
 

@@ -39,7 +39,7 @@ from leasehold.errors import (
     TimedOut,
     Unsupported,
 )
-from leasehold.info import BusyInfo, Cooldown, Entry, Holder, Ran, Skipped, Snapshot
+from leasehold.info import BusyInfo, Cooldown, Entry, Holder, Metric, Ran, Skipped, Snapshot
 
 # asyncio takes longer to import than the rest.
 lazy from leasehold import aio as aio
@@ -72,6 +72,7 @@ __all__ = [
     "LeaseholdError",
     "Lock",
     "LockOptions",
+    "Metric",
     "Name",
     "OptionalLock",
     "Ran",

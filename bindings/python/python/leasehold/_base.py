@@ -21,6 +21,7 @@ from leasehold._mistakes import report
 from leasehold._names import Named, OfParameters, check_name
 from leasehold._process import logger, start_logging
 from leasehold.errors import LeaseholdError, LeaseLost
+from leasehold.info import Metric
 
 if TYPE_CHECKING:
     from leasehold._db.plain_block import PlainBlock
@@ -104,6 +105,16 @@ class BaseClient:
     @cached_property
     def _key_uses(self) -> KeyUses:
         return KeyUses()
+
+    def metrics(self) -> dict[str, Metric]:
+        """Returns this client's counters, by their names in Prometheus. It makes no request, and never waits.
+
+        Each process has its own, so a forked child starts at zero. They have no series until the process has connected.
+        """
+        return {
+            name: Metric(text, tuple(label_names), {tuple(values): number for values, number in series})
+            for name, text, label_names, series in self._client.counters()
+        }
 
 
 def _leave_block(lease: Held) -> list[_native.Lease]:

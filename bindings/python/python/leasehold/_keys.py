@@ -19,6 +19,10 @@ class KeyUses:
     def __init__(self) -> None:
         self._declarations = _native.Declarations()
 
+    def forget(self) -> None:
+        """Lets the functions of a later test have the same keys."""
+        self._declarations = _native.Declarations()
+
     def declare(self, key: Name, work: Callable[..., object]) -> None:
         """Refuses a decorator with the keys of another function."""
         if (form := _form_of(key)) is not None:

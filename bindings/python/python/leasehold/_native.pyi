@@ -57,6 +57,7 @@ __all__ = [
 type _Duration = str | float | timedelta
 type _Step = tuple[str, str, list[str], int]
 type _Finding = tuple[str, str, dict[str, str]]
+type _Counter = tuple[str, str, list[str], list[tuple[list[str], float]]]
 
 VERSION: str
 ABSENT_FINGERPRINT: bytes
@@ -152,6 +153,8 @@ class Client:
     def close(self) -> Call[None]: ...
     def inspect(self, name: str) -> Call[Snapshot]: ...
     def list(self, prefix: str) -> Call[Sequence[str]]: ...
+    def reset(self) -> Call[None]: ...
+    def counters(self) -> Sequence[_Counter]: ...
 
 @final
 class Scope:

@@ -1,4 +1,4 @@
-"""What the store reports about locks and jobs. Times are in seconds."""
+"""What the store reports about locks and jobs, and a client about itself. Times are in seconds."""
 
 from dataclasses import asdict, dataclass
 from typing import Any, Generic, Literal, TypeVar
@@ -63,12 +63,31 @@ class Entry(_Json):
 
 @dataclass(frozen=True)
 class Snapshot(_Json):
-    """The state of one lock. Its name includes the client's namespace."""
+    """The state of one lock. Its name includes the client's namespace.
+
+    `limit` is a semaphore's limit in force: the lowest among its holders and waiters.
+    """
 
     name: str
     holders: tuple[Entry, ...]
     waiters: tuple[Entry, ...]
     cooldown: Cooldown | None
+    limit: int | None = None
+
+
+@dataclass(frozen=True)
+class Metric:
+    """A number that only grows, for each combination of its labels' values.
+
+    Attributes:
+        help: What it counts.
+        label_names: Its labels, beginning with ``store``. None of them is a lock's name.
+        series: Each number, by the values of those labels, such as ``("redis", "granted")``.
+    """
+
+    help: str
+    label_names: tuple[str, ...]
+    series: dict[tuple[str, ...], float]
 
 
 @dataclass(frozen=True)

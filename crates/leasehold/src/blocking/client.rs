@@ -74,6 +74,7 @@ impl Leasehold {
         block inspect_many(names: &[impl AsRef<str>]) -> Result<Vec<Result<Snapshot>>>;
         block list(prefix: &str) -> Result<Vec<LockName>>;
         block prune(dry_run: bool, on_progress: impl FnMut(Pruned) + Send) -> Result<Pruned>;
+        block reset() -> Result<()>;
         block checkup(ttl: Duration) -> Result<Vec<Check>>;
         block baseline(prefix: &str, concurrency: usize, duration: Duration) -> Result<Option<Baseline>>;
         block find(name: impl AsRef<str>, token: Token) -> Result<Option<LeaseTicket>>;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::store_support::{fetched_secret, load_secret};
-use leasehold_core::{Clock, ConfigError, MemoryStore, Owner, Result, Scheme, Store, StoreUrl, UrlError};
+use leasehold_core::{Clock, ConfigError, Owner, Result, Scheme, Store, StoreUrl, UrlError};
 
 use crate::client::identity;
 use crate::client::login::Login;
@@ -23,6 +23,7 @@ use crate::engine::thread;
 use crate::retention::Retention;
 use crate::store::open::{self, Opened};
 use crate::telemetry::event::Observer;
+use crate::telemetry::totals::Totals;
 
 /// Configures and opens a client.
 #[derive(Debug, Default)]
@@ -33,6 +34,7 @@ pub struct Builder {
     owner: Option<Owner>,
     program: Option<String>,
     observers: Vec<Arc<dyn Observer>>,
+    totals: Option<Totals>,
     clock: Option<Clock>,
     detached: bool,
     few_connections: bool,
@@ -151,6 +153,12 @@ impl Builder {
     /// Adds an observer of events. Events are always logged to `tracing` as well.
     pub fn observer(mut self, observer: Arc<dyn Observer>) -> Self {
         self.observers.push(observer);
+        self
+    }
+
+    /// Makes the client add up its metrics.
+    pub(crate) fn with_totals(mut self) -> Self {
+        self.totals = Some(Totals::new());
         self
     }
 
@@ -304,19 +312,21 @@ impl Builder {
         let variables = self.variables.clone();
         let for_store = variables.clone();
         let (namespace, shared) = self.into_shared();
-        let (created_sender, created_receiver) = std::sync::mpsc::channel();
+        let (details_sender, details_receiver) = std::sync::mpsc::channel();
         let clock = shared.clock.clone();
         let opener = move || {
             let variables = |name: &str| for_store.get(name);
-            let Opened { store, created } = open::open(&url, clock, detached, few_connections, &variables)?;
+            let Opened { store, created, memory } =
+                open::open(&url, clock, detached, few_connections, &variables)?;
             drop(ca_file);
             // Received below, after the store has opened.
-            drop(created_sender.send(created));
+            drop(details_sender.send((created, memory)));
             Ok(store)
         };
         let (handle, opening) = thread::start(shared.clone(), Box::new(opener))?;
         let store = opening.await.map_err(|_| errors::client_closed())??;
-        let opened = Opened { store, created: created_receiver.try_recv().ok().flatten() };
+        let (created, memory) = details_receiver.try_recv().unwrap_or_default();
+        let opened = Opened { store, created, memory };
         let client = Client::new(opened, shared, Some(handle), key_prefix);
         let client = Leasehold {
             client,
@@ -326,6 +336,7 @@ impl Builder {
             url_prefix,
             variables,
             urgency: Default::default(),
+            resets_before_run: None,
         };
         for warning in client.store_warning_lines() {
             // That path no longer exists.
@@ -337,9 +348,13 @@ impl Builder {
 
     /// Creates a client for an existing store, such as a wrapper or a custom implementation.
     pub fn store(self, store: Arc<dyn Store>) -> Leasehold {
+        self.with_opened(Opened::new(store))
+    }
+
+    fn with_opened(self, opened: Opened) -> Leasehold {
         let variables = self.variables.clone();
         let (namespace, shared) = self.into_shared();
-        let client = Client::new(Opened { store, created: None }, shared, None, None);
+        let client = Client::new(opened, shared, None, None);
         Leasehold {
             client,
             namespace,
@@ -348,13 +363,14 @@ impl Builder {
             url_prefix: None,
             variables,
             urgency: Default::default(),
+            resets_before_run: None,
         }
     }
 
     /// Creates a client with a new in-memory store.
     pub fn memory(self) -> Leasehold {
         let clock = self.clock.clone().unwrap_or_default();
-        self.store(Arc::new(MemoryStore::with_clock(clock)))
+        self.with_opened(Opened::in_memory(clock))
     }
 
     fn into_shared(self) -> (Arc<str>, Arc<Shared>) {
@@ -368,6 +384,7 @@ impl Builder {
             owner,
             program,
             observers,
+            totals,
             clock,
             detached,
             few_connections: _,
@@ -400,7 +417,7 @@ impl Builder {
             is_strict,
             is_detached: detached,
             enclosing: Enclosing::read(&variables),
-            events: Dispatcher::new(observers, on_local_set || idle.is_some()),
+            events: Dispatcher::new(observers, totals, on_local_set || idle.is_some()),
             inbox: Default::default(),
             queues: Arc::default(),
             expiry: Arc::default(),

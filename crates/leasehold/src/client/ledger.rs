@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use leasehold_core::{Ledger, Op, Result, Store};
+use leasehold_core::{Ledger, Op, Result};
 
 use crate::client::{Client, Leasehold};
 use crate::engine::Engine;
@@ -30,8 +30,10 @@ impl Leasehold {
     /// `work` continues in the background.
     pub async fn with_ledger<T: Send + 'static>(&self, work: impl AsyncLedger<T>) -> Result<T> {
         let urgency = self.urgency;
+        let resets_before_run = self.resets_before_run;
+        let client = self.client.clone();
         let request = move |engine: Rc<Engine>| async move {
-            let work = in_ledger(engine.store.clone(), work);
+            let work = in_ledger(client, resets_before_run, work);
             engine.in_turn(urgency, engine.call(Op::Ledger, None, engine.shared.timeout, work)).await
         };
         self.client.on_engine(move |engine| request(engine).boxed_local()).await?
@@ -49,8 +51,10 @@ impl Leasehold {
     /// Dropping the future has no effect.
     pub async fn read_ledger<T: Send + 'static>(&self, work: impl AsyncLedger<T> + Clone) -> Result<T> {
         let urgency = self.urgency;
+        let resets_before_run = self.resets_before_run;
+        let client = self.client.clone();
         let request = move |engine: Rc<Engine>| async move {
-            let send = || in_ledger(engine.store.clone(), work.clone());
+            let send = || in_ledger(client.clone(), resets_before_run, work.clone());
             engine.in_turn(urgency, engine.call_with_retries(Op::Ledger, None, send)).await
         };
         self.client.on_engine(move |engine| request(engine).boxed_local()).await?
@@ -68,10 +72,13 @@ impl Leasehold {
 }
 
 fn in_ledger<T: Send + 'static>(
-    store: Arc<dyn Store>,
+    client: Arc<Client>,
+    resets_before_run: Option<u64>,
     work: impl AsyncLedger<T>,
 ) -> BoxFuture<'static, Result<T>> {
     async move {
+        // The store is chosen only now, because a reset may come while the request waits for its turn.
+        let store = client.store_for_ledger(resets_before_run);
         match store.ledger() {
             Some(ledger) => work.run(ledger).await,
             None => Err(leasehold_core::Unsupported::here("markers and history records").into()),

@@ -171,6 +171,13 @@ impl Engine {
         }
     }
 
+    /// Does that for every lease.
+    pub(crate) fn lose_all(&self, reason: LostReason) {
+        for lease in self.watchdog.unfinished() {
+            self.lose(Key::of(&lease), reason);
+        }
+    }
+
     /// Moves the leases of the inbox to the watchdog.
     pub(crate) fn empty_inbox(&self) {
         self.shared.inbox.take().into_iter().for_each(|(lease, renewal)| self.watchdog.add(lease, renewal));
@@ -189,9 +196,7 @@ impl Engine {
         let error = errors::stopped(&self.store_name);
         panics::contain(|| tracing::error!(%error, "all leases of this client are lost"));
         self.refuse_waiters(error);
-        for lease in self.watchdog.unfinished() {
-            self.lose(Key::of(&lease), LostReason::Expired);
-        }
+        self.lose_all(LostReason::Expired);
     }
 }
 

@@ -46,10 +46,24 @@ impl ForkPause {
 mod feature_table;
 mod left_out;
 
-/// An open store, and the path of its file if opening created it.
+/// An open store.
 pub(crate) struct Opened {
     pub(crate) store: Arc<dyn Store>,
+    /// The path of its file, if opening created that.
     pub(crate) created: Option<String>,
+    /// The same store, if it is in memory and no other client has it.
+    pub(crate) memory: Option<MemoryStore>,
+}
+
+impl Opened {
+    pub(crate) fn new(store: Arc<dyn Store>) -> Self {
+        Self { store, created: None, memory: None }
+    }
+
+    pub(crate) fn in_memory(clock: Clock) -> Self {
+        let memory = MemoryStore::with_clock(clock);
+        Self { store: Arc::new(memory.clone()), created: None, memory: Some(memory) }
+    }
 }
 
 /// Opens the store at `url`. Unless `detached` is set, its leases end when this process exits, if the store
@@ -69,13 +83,13 @@ pub(crate) fn open(
         check_ssl_cert_file(variables)?;
     }
     match url.scheme {
-        Scheme::Memory => Ok(Opened { store: Arc::new(MemoryStore::with_clock(clock)), created: None }),
+        Scheme::Memory => Ok(Opened::in_memory(clock)),
         #[cfg(feature = "sqlite")]
         Scheme::Sqlite => {
             let store = leasehold_sqlite::SqliteStore::open_with(url, clock)?;
             let created = store.created().then(|| store.path().display().to_string());
             let store = if detached { store.detached() } else { store };
-            Ok(Opened { store: Arc::new(store), created })
+            Ok(Opened { created, ..Opened::new(Arc::new(store)) })
         }
         #[cfg(feature = "redis")]
         Scheme::Redis
@@ -90,40 +104,38 @@ pub(crate) fn open(
         | Scheme::RedisCluster
         | Scheme::RedissCluster => {
             let store = leasehold_redis::RedisStore::open_with(url, clock, variables)?;
-            Ok(Opened { store: Arc::new(store), created: None })
+            Ok(Opened::new(Arc::new(store)))
         }
         #[cfg(feature = "redis")]
         Scheme::RedlockRedis | Scheme::RedlockRediss => {
             let quorum = leasehold_redis::Quorum::open_with(url, clock, variables)?;
-            Ok(Opened { store: Arc::new(quorum), created: None })
+            Ok(Opened::new(Arc::new(quorum)))
         }
         #[cfg(feature = "etcd")]
         Scheme::Etcd | Scheme::Etcds => {
             let store = leasehold_etcd::EtcdStore::open_with(url, clock, variables)?;
-            Ok(Opened { store: Arc::new(store), created: None })
+            Ok(Opened::new(Arc::new(store)))
         }
         #[cfg(feature = "mysql")]
         Scheme::Mysql | Scheme::Mariadb => {
             let store = leasehold_mysql::open_dyn(url, clock, few_connections, variables)?;
-            Ok(Opened { store, created: None })
+            Ok(Opened::new(store))
         }
         #[cfg(feature = "zookeeper")]
         Scheme::Zookeeper | Scheme::Zookeepers => {
             let store = leasehold_zookeeper::ZooKeeperStore::open_with(url, clock, variables)?;
-            Ok(Opened { store: Arc::new(store), created: None })
+            Ok(Opened::new(Arc::new(store)))
         }
         #[cfg(feature = "postgres")]
         Scheme::Postgres => {
             let store = leasehold_postgres::open_dyn(url, clock, few_connections, variables)?;
-            Ok(Opened { store, created: None })
+            Ok(Opened::new(store))
         }
         #[cfg(feature = "kubernetes-base")]
-        Scheme::Kubernetes => {
-            Ok(Opened { store: leasehold_kubernetes::open_dyn(url, clock, variables)?, created: None })
-        }
+        Scheme::Kubernetes => Ok(Opened::new(leasehold_kubernetes::open_dyn(url, clock, variables)?)),
         #[cfg(feature = "mongodb-base")]
         Scheme::Mongodb | Scheme::MongodbSrv => {
-            Ok(Opened { store: leasehold_mongodb::open_dyn(url, clock, variables)?, created: None })
+            Ok(Opened::new(leasehold_mongodb::open_dyn(url, clock, variables)?))
         }
         other => Err(left_out::error(other).into()),
     }

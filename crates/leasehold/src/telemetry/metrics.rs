@@ -4,11 +4,11 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
-use leasehold_core::{Effect, Error, LockName, LostReason, Op, Scheme};
+use leasehold_core::{LockName, Scheme};
 use metrics::{Label, Unit};
 
 use super::event::{Event, Observer};
-use super::log;
+use super::measure::{Kind, METRICS, Metric, Sink, measure};
 
 /// Maps a lock name to its `class` label.
 type Classify = dyn Fn(&LockName) -> Cow<'static, str> + Send + Sync;
@@ -54,23 +54,12 @@ impl Metrics {
     /// Creates an observer whose `store` label is `scheme`. Several clients may share it.
     #[must_use]
     pub fn new(scheme: Scheme) -> Self {
-        metrics::describe_counter!("leasehold_acquire_total", "completed acquire calls");
-        describe("leasehold_acquire_wait_seconds", "how long acquires waited");
-        describe("leasehold_hold_seconds", "how long released leases were held");
-        metrics::describe_counter!("leasehold_release_total", "leases released");
-        metrics::describe_counter!("leasehold_renew_total", "renewals");
-        describe("leasehold_renew_left_seconds", "time left on a lease when its renewal succeeded");
-        metrics::describe_counter!("leasehold_endangered_total", "leases that became endangered");
-        metrics::describe_counter!("leasehold_lost_total", "leases that were lost");
-        metrics::describe_counter!(
-            "leasehold_stuck_total",
-            "deadlocks and waits for a lock that the same task holds"
-        );
-        metrics::describe_counter!(
-            "leasehold_open_run_total",
-            "acquires that failed open or used a fallback store"
-        );
-        describe("leasehold_store_request_seconds", "duration of store requests");
+        for metric in METRICS {
+            match metric.kind {
+                Kind::Counter { series: _ } => metrics::describe_counter!(metric.name, metric.help),
+                Kind::Seconds => metrics::describe_histogram!(metric.name, Unit::Seconds, metric.help),
+            }
+        }
         Self { scheme: scheme.as_str(), classify: None }
     }
 
@@ -87,126 +76,37 @@ impl Metrics {
         self
     }
 
-    fn labels<const N: usize>(
-        &self,
-        name: Option<&LockName>,
-        more: [(&'static str, &'static str); N],
-    ) -> Vec<Label> {
+    fn labels(&self, metric: &Metric, lock: Option<&LockName>, values: &[&'static str]) -> Vec<Label> {
         let mut labels = vec![Label::from_static_parts("store", self.scheme)];
-        labels.extend(more.map(|(key, value)| Label::from_static_parts(key, value)));
-        if let (Some(classify), Some(name)) = (&self.classify, name) {
-            labels.push(Label::new("class", classify(name)));
+        labels.extend(
+            metric.labels.iter().zip(values).map(|(key, value)| Label::from_static_parts(key, value)),
+        );
+        if let (Some(classify), Some(lock)) = (&self.classify, lock) {
+            labels.push(Label::new("class", classify(lock)));
         }
         labels
     }
-
-    fn count<const N: usize>(
-        &self,
-        metric: &'static str,
-        name: &LockName,
-        more: [(&'static str, &'static str); N],
-    ) {
-        metrics::counter!(metric, self.labels(Some(name), more)).increment(1);
-    }
-
-    fn record_time<const N: usize>(
-        &self,
-        metric: &'static str,
-        name: Option<&LockName>,
-        more: [(&'static str, &'static str); N],
-        time: Duration,
-    ) {
-        metrics::histogram!(metric, self.labels(name, more)).record(time);
-    }
-
-    fn acquire(&self, name: &LockName, outcome: &'static str, waited: Duration) {
-        self.count("leasehold_acquire_total", name, [("outcome", outcome)]);
-        self.record_time("leasehold_acquire_wait_seconds", Some(name), [("outcome", outcome)], waited);
-    }
 }
 
-fn describe(histogram: &'static str, what: &'static str) {
-    metrics::describe_histogram!(histogram, Unit::Seconds, what);
+impl Sink for Metrics {
+    fn count(&self, metric: &'static Metric, lock: &LockName, values: &[&'static str]) {
+        metrics::counter!(metric.name, self.labels(metric, Some(lock), values)).increment(1);
+    }
+
+    fn time(
+        &self,
+        metric: &'static Metric,
+        lock: Option<&LockName>,
+        values: &[&'static str],
+        time: Duration,
+    ) {
+        metrics::histogram!(metric.name, self.labels(metric, lock, values)).record(time);
+    }
 }
 
 impl Observer for Metrics {
     fn on(&self, event: &Event) {
-        match event {
-            Event::Waiting { .. }
-            | Event::AwaitingTakeover { .. }
-            | Event::Converted { .. }
-            | Event::OptionsIgnored { .. } => {}
-            Event::WaitsForItself { name, .. } => {
-                self.count("leasehold_stuck_total", name, [("kind", "itself")]);
-            }
-            Event::Deadlock { circle } => {
-                if let Some(waiter) = circle.first() {
-                    self.count("leasehold_stuck_total", &waiter.waits_for, [("kind", "circle")]);
-                }
-            }
-            Event::WithoutStore { name, .. } => self.count("leasehold_open_run_total", name, []),
-            Event::Acquired { name, waited, .. } => self.acquire(name, "granted", *waited),
-            Event::NotAcquired { name, waited, error } => self.acquire(name, log::outcome(error), *waited),
-            Event::Renewed { name, left, .. } => {
-                self.count("leasehold_renew_total", name, [("outcome", "kept")]);
-                self.record_time("leasehold_renew_left_seconds", Some(name), [], *left);
-            }
-            Event::RenewalFailed { name, .. } => {
-                self.count("leasehold_renew_total", name, [("outcome", "failed")]);
-            }
-            Event::Endangered { name, .. } => self.count("leasehold_endangered_total", name, []),
-            Event::Lost { name, reason, .. } => {
-                self.count("leasehold_lost_total", name, [("reason", reason_label(*reason))]);
-            }
-            Event::Released { name, held, handed_on, .. } => {
-                let outcome = if *handed_on { "handed_on" } else { "acknowledged" };
-                self.count("leasehold_release_total", name, [("outcome", outcome)]);
-                self.record_time("leasehold_hold_seconds", Some(name), [], *held);
-            }
-            Event::ReleaseFailed { name, .. } => {
-                self.count("leasehold_release_total", name, [("outcome", "unanswered")]);
-            }
-            Event::Request { op, name, took, error } => {
-                let outcome = match error {
-                    None => "done",
-                    Some(error) if unknown(error) => "unknown",
-                    Some(_) => "failed",
-                };
-                let more = [("op", op_label(*op)), ("outcome", outcome)];
-                self.record_time("leasehold_store_request_seconds", name.as_ref(), more, *took);
-            }
-        }
-    }
-}
-
-fn unknown(error: &Error) -> bool {
-    matches!(error, Error::Store(error) if error.effect == Effect::Unknown)
-}
-
-fn op_label(op: Op) -> &'static str {
-    match op {
-        Op::Open => "open",
-        Op::Claim => "claim",
-        Op::Wait => "wait",
-        Op::Renew => "renew",
-        Op::Release => "release",
-        Op::Inspect => "inspect",
-        Op::List => "list",
-        Op::Ledger => "ledger",
-        Op::Close => "close",
-        _ => "other",
-    }
-}
-
-fn reason_label(reason: LostReason) -> &'static str {
-    match reason {
-        LostReason::Expired => "expired",
-        LostReason::Broken => "broken",
-        LostReason::Superseded => "superseded",
-        LostReason::StoreForgot => "store_forgot",
-        LostReason::HeldTooLong => "held_too_long",
-        // Includes `Released` and `Forked`, which are not failures.
-        _ => "other",
+        measure(event, self);
     }
 }
 

@@ -10,6 +10,7 @@ mod namespace_variable;
 mod pins;
 #[cfg(feature = "redis")]
 mod quorum;
+mod reset;
 mod sim;
 mod store_errors;
 #[cfg(all(unix, feature = "sqlite"))]

@@ -134,6 +134,7 @@ fn futures_are_send() {
     drop(send(client.inspect_many(&["a"])));
     drop(send(client.list("")));
     drop(send(client.prune(true, |_| ())));
+    drop(send(client.reset()));
     drop(send(client.checkup(Duration::from_secs(30))));
     drop(send(client.baseline("x", 1, Duration::ZERO)));
     drop(send(client.with_ledger(work)));

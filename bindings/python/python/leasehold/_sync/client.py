@@ -96,7 +96,7 @@ class _Locks:
         return RwLock(self, name, options)
 
     def semaphore(self, name: Name, permits: int, **options: Unpack[LockOptions]) -> Lock[Lease]:
-        """Describes a lock with up to `permits` holders. All callers must give the same number."""
+        """Describes a lock with up to `permits` holders. While callers give different numbers, the lowest applies."""
         return self._lock(name, _base.semaphore_size(permits), options)
 
 
@@ -194,6 +194,17 @@ class Client(_Locks, _base.BaseClient):
     def list(self, prefix: str = "") -> Sequence[str]:
         """Returns the sorted names of the locks that are held, waited for or in cooldown, without the namespace."""
         return wait(self._client.list(check_name(prefix, "a prefix")))
+
+    def reset(self) -> None:
+        """Empties the store ``memory:``, so that tests can share one client. Call it before each test.
+
+        Holders lose their leases, and existing locks, jobs and decorators keep working. It stops no thread: a waiter
+        gets its lock, and a job or call that is in progress stores nothing when it ends.
+
+        On any other store, and for a client of a `Sim`, it raises `Unsupported` and removes nothing.
+        """
+        wait(self._client.reset())
+        self._key_uses.forget()
 
     def close(self) -> None:
         """Ends all waits, finishes pending releases, and disconnects once no lease is held.

@@ -105,7 +105,7 @@ class _Locks:
         return RwLock(self, name, options)
 
     def semaphore(self, name: Name, permits: int, **options: Unpack[LockOptions]) -> Lock[Lease]:
-        """Describes a lock with up to `permits` holders. All callers must give the same number."""
+        """Describes a lock with up to `permits` holders. While callers give different numbers, the lowest applies."""
         return self._lock(name, _base.semaphore_size(permits), options)
 
 
@@ -208,6 +208,11 @@ class Client(_Locks, _base.BaseClient):
     async def list(self, prefix: str = "") -> Sequence[str]:
         """Returns the sorted names of the locks that are held, waited for or in cooldown, without the namespace."""
         return await wait(self._client.list(check_name(prefix, "a prefix")))
+
+    async def reset(self) -> None:
+        """Empties the store ``memory:``, as `leasehold.Client.reset` does. A fixture can use `asyncio.run` for it."""
+        await wait(self._client.reset())
+        self._key_uses.forget()
 
     async def close(self) -> None:
         """Ends all waits, finishes pending releases, and disconnects once no lease is held.

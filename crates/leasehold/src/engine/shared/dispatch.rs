@@ -12,6 +12,7 @@ use leasehold_core::{BootTime, Clock};
 use crate::engine::panics;
 use crate::telemetry::event::{Event, Observer};
 use crate::telemetry::log;
+use crate::telemetry::totals::Totals;
 
 /// Senders wait for observers for at most `BUDGET` in each `WINDOW`.
 const BUDGET: Duration = Duration::from_millis(200);
@@ -22,6 +23,7 @@ const MAX_QUEUED: usize = 65_536;
 #[derive(Debug)]
 pub(crate) struct Dispatcher {
     observers: Arc<[Arc<dyn Observer>]>,
+    totals: Option<Totals>,
     backlog: Arc<Backlog>,
     /// The machine's clock, whichever one the client uses.
     clock: Clock,
@@ -63,19 +65,25 @@ impl Backlog {
 
 impl Dispatcher {
     /// `inline` starts no thread: a simulation must be deterministic.
-    pub(crate) fn new(observers: Vec<Arc<dyn Observer>>, inline: bool) -> Self {
+    pub(crate) fn new(observers: Vec<Arc<dyn Observer>>, totals: Option<Totals>, inline: bool) -> Self {
         let backlog = Arc::<Backlog>::default();
         backlog.lock().queue = inline.then_some(None);
-        Self { observers: observers.into(), backlog, clock: Clock::system() }
+        Self { observers: observers.into(), totals, backlog, clock: Clock::system() }
     }
 
-    /// Returns whether an observer or trace-level subscriber wants high-volume events.
+    pub(crate) fn totals(&self) -> Option<&Totals> {
+        self.totals.as_ref()
+    }
+
+    /// Returns whether the totals, an observer or a trace-level subscriber want high-volume events.
     pub(crate) fn is_observed(&self) -> bool {
-        !self.observers.is_empty()
+        self.totals.is_some()
+            || !self.observers.is_empty()
             || panics::contain(|| tracing::enabled!(tracing::Level::TRACE)).unwrap_or(false)
     }
 
     pub(crate) fn emit(&self, event: &Event) {
+        self.count(event);
         if self.observers.is_empty() && !log::may_be_traced(event) {
             deliver(&[], event);
             return;
@@ -106,7 +114,18 @@ impl Dispatcher {
 
     /// Like [`emit`](Self::emit), on a caller's thread. Without observers, the event is logged right there.
     pub(crate) fn emit_on_caller(&self, event: &Event) {
-        if self.observers.is_empty() { deliver(&[], event) } else { self.emit(event) }
+        if self.observers.is_empty() {
+            self.count(event);
+            deliver(&[], event);
+        } else {
+            self.emit(event);
+        }
+    }
+
+    fn count(&self, event: &Event) {
+        if let Some(totals) = &self.totals {
+            totals.record(event);
+        }
     }
 
     /// Gives queued events a last chance to be delivered.

@@ -42,6 +42,12 @@ final class ClientState extends Monitor.Watch {
         return checkedPeriods.add(period);
     }
 
+    /** Forgets what an earlier test has left. */
+    void reset() {
+        holds.markLostAsReset();
+        checkedPeriods.clear();
+    }
+
     @Override
     void dropped() {
         Native.invoke(Native::forgetClient, handle);

@@ -21,8 +21,11 @@ import java.util.function.Supplier;
  *
  * <p>A lock name is 1 to 512 bytes of UTF-8 without control characters, and is case-sensitive.
  *
- * <p>A lease stays valid in a shutdown hook. On Windows, a hook that releases in the background should close the client
- * afterwards. Once the hooks run, warnings and errors also go to {@code System.err}, because {@code java.util.logging}
+ * <p>A lease stays valid in a shutdown hook. After the last hook, the exclusive leases that are still held are released
+ * with a cooldown of 3 s. On Windows they expire with their TTL instead, and a hook that releases in the background
+ * should close the client afterwards.
+ *
+ * <p>Once the hooks run, warnings and errors also go to {@code System.err}, because {@code java.util.logging}
  * removes its handlers. An exception from a callback goes to the uncaught exception handler.
  *
  * <p>The first {@code connect} copies the jar's library for this platform to the temporary directory, loads it, and
@@ -123,7 +126,7 @@ public final class Leasehold implements AutoCloseable {
      * Returns a lock whose holders take one permit each.
      *
      * @param name its name
-     * @param permits the total, which all users of the name must agree on
+     * @param permits the total; while the users of the name give different ones, the lowest applies
      * @return the lock
      */
     public LeaseLock semaphore(String name, int permits) {
@@ -235,6 +238,19 @@ public final class Leasehold implements AutoCloseable {
     private boolean endLease(String name, long token, boolean opensNow) {
         Request request = text(name, "name").number(token).flag(opensNow);
         return handle.call(Native::breakLease, request).awaitUninterruptibly().flag();
+    }
+
+    /**
+     * Empties the store {@code memory:}, so that tests can share one client. Call it before each test.
+     *
+     * <p>Holders lose their leases, and existing locks and jobs keep working. It stops no thread: a waiter gets its
+     * lock, and a job or call that is in progress stores nothing when it ends.
+     *
+     * @throws UnsupportedException on any other store, from which nothing is removed
+     */
+    public void reset() {
+        handle.call(Native::reset, new Request()).awaitUninterruptibly();
+        handle.state().reset();
     }
 
     /**
@@ -458,7 +474,9 @@ public final class Leasehold implements AutoCloseable {
                     .text(user).text(password).text(trusted)
                     .text(ifSet("javax.net.ssl.trustStore", "call trustStore(file, password) on Leasehold.builder()"))
                     .text(ifSet("javax.net.ssl.keyStore", "name PEM files with cert= and key= in the store's URL"))
-                    .flag(collectsMetrics).duration(circuitBreaker);
+                    .flag(collectsMetrics);
+            // Only Node.js reads counters.
+            request.flag(false).duration(circuitBreaker);
             if (strict == null) {
                 request.number(-1);
             } else {

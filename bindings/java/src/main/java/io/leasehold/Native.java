@@ -49,6 +49,8 @@ final class Native {
 
     static native byte[] takeMetrics(long handle, byte[] request);
 
+    static native byte[] reset(long handle, byte[] request);
+
     static native byte[] inspect(long handle, byte[] request);
 
     static native byte[] list(long handle, byte[] request);

@@ -17,6 +17,7 @@ import java.util.concurrent.locks.Lock;
  * <p>If the lease is lost, entering again and each {@link #unlock()} throw {@link LeaseLostException}. The unlock still
  * counts, so the thread can lock afresh once it has left. After the lease's {@linkplain Lease#setDeadline deadline},
  * entering again logs a warning, forgets the earlier entries and acquires the lock afresh.
+ * After {@link Leasehold#reset()}, it does the same without the warning.
  *
  * <p>If a thread ends without {@code unlock}, the lock stays held, and a warning names the thread.
  */
@@ -48,7 +49,7 @@ public final class ReentrantLeaseLock implements Lock {
      */
     @Override
     public void lock() {
-        leaveIfPastDeadline();
+        leaveIfAbandoned();
         if (!reenter()) {
             enter(Mode.WAIT, null, Call::awaitUninterruptibly);
         }
@@ -57,7 +58,7 @@ public final class ReentrantLeaseLock implements Lock {
     @Override
     public void lockInterruptibly() throws InterruptedException {
         throwIfInterrupted();
-        leaveIfPastDeadline();
+        leaveIfAbandoned();
         if (!reenter()) {
             enter(Mode.WAIT, null, Call::await);
         }
@@ -72,7 +73,7 @@ public final class ReentrantLeaseLock implements Lock {
      */
     public void lockWithin(Duration wait) throws InterruptedException {
         Duration limit = Arguments.duration(wait, "wait");
-        leaveIfPastDeadline();
+        leaveIfAbandoned();
         if (!reenter()) {
             enter(Mode.WAIT, limit, Call::await);
         }
@@ -80,7 +81,7 @@ public final class ReentrantLeaseLock implements Lock {
 
     @Override
     public boolean tryLock() {
-        leaveIfPastDeadline();
+        leaveIfAbandoned();
         return !isUpgrade() && (reenter() || enter(Mode.TRY, null, Call::awaitUninterruptibly));
     }
 
@@ -88,7 +89,7 @@ public final class ReentrantLeaseLock implements Lock {
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
         throwIfInterrupted();
         Duration wait = Duration.ofNanos(Math.max(0, Arguments.required(unit, "unit").toNanos(time)));
-        leaveIfPastDeadline();
+        leaveIfAbandoned();
         try {
             return !isUpgrade() && (reenter() || enter(Mode.WAIT, wait, Call::await));
         } catch (BusyException busy) {
@@ -175,22 +176,35 @@ public final class ReentrantLeaseLock implements Lock {
         return true;
     }
 
-    /** Redisson's users leave a lock to its lease time, and take it again later. */
-    private void leaveIfPastDeadline() {
+    /** Forgets the entries that this thread is not going to leave. */
+    private void leaveIfAbandoned() {
         Hold hold = holds.get(name);
-        if (hold == null || !hold.lease.hasDeadline()) {
+        if (hold == null) {
             return;
         }
+        if (hold.isReset) {
+            forget(hold);
+        } else if (hold.lease.hasDeadline()) {
+            leaveIfPastDeadline(hold);
+        }
+    }
+
+    /** Redisson's users leave a lock to its lease time, and take it again later. */
+    private void leaveIfPastDeadline(Hold hold) {
         try {
             hold.lease.check();
         } catch (LeaseLostException lost) {
             if (lost.reason() == LeaseLostException.Reason.HELD_TOO_LONG) {
-                holds.remove(name);
-                hold.lease.setKeepable(null);
-                hold.lease.releaseAsync();
+                forget(hold);
                 Mistakes.before("missing-unlock", hold.lease.isStrict(), null, Map.of("name", name));
             }
         }
+    }
+
+    private void forget(Hold hold) {
+        holds.remove(name);
+        hold.lease.setKeepable(null);
+        hold.lease.releaseAsync();
     }
 
     private boolean isUpgrade() {

@@ -21,6 +21,8 @@ final class ThreadHolds {
         final Lease lease;
         int reads;
         int writes;
+        /** Whether a reset of the client has ended the lease. The thread may be in another test by now. */
+        volatile boolean isReset;
 
         Hold(Lease lease) {
             this.lease = lease;
@@ -51,6 +53,11 @@ final class ThreadHolds {
         if (unprotected.merge(side, change, Math::addExact) == 0) {
             unprotected.remove(side);
         }
+    }
+
+    /** Follows a reset of the client. A hold that is valid belongs to a waiter that has got its lock since. */
+    void markLostAsReset() {
+        holds.values().forEach(hold -> hold.isReset = !hold.lease.isValid());
     }
 
     /** Removes and reports the holds of threads that have ended. */

@@ -66,6 +66,7 @@ class GuideTest {
         Files.writeString(sources.resolve("Stock.java"), take(samples, "public class Stock"));
         Files.writeString(sources.resolve("Ship.java"), take(samples, "public class Ship"));
         take(samples, "REDIS_PASSWORD"); // This is an expression, and has a test of its own.
+        take(samples, "class NewsletterTest"); // The starter's NewProjectTest runs it with JUnit.
         Files.writeString(sources.resolve("Fragments.java"), FRAGMENTS.formatted(String.join("} {", samples)));
         Child.maven(project, "compile");
 

@@ -51,8 +51,10 @@ class NewProjectTest {
             import org.springframework.transaction.annotation.Transactional;
             """;
     private static final String TEST_IMPORTS = """
-            import static org.junit.jupiter.api.Assertions.assertEquals;
-            import org.junit.jupiter.api.Test;
+            import static org.junit.jupiter.api.Assertions.*;
+            import io.leasehold.JobResult;
+            import io.leasehold.Leasehold;
+            import org.junit.jupiter.api.*;
             import org.springframework.boot.test.context.SpringBootTest;
             import org.springframework.boot.%s.DataJpaTest;
             import org.springframework.boot.%s.AutoConfigureTestDatabase;
@@ -71,6 +73,7 @@ class NewProjectTest {
         writeClass("main", IMPORTS + "@SpringBootApplication public class Shop { }");
         writeClass("test", IMPORTS + TEST_IMPORTS + sample(GUIDE, "@SpringBootTest"));
         writeClass("test", IMPORTS + TEST_IMPORTS + sample("docs/reference/spring.md", "@DataJpaTest"));
+        writeClass("test", IMPORTS + TEST_IMPORTS + sample("docs/guide/java.md", "class NewsletterTest"));
         writeMigrations();
 
         Database server = Database.of(URI.create(Environment.url("postgres")));
@@ -85,6 +88,8 @@ class NewProjectTest {
                 assertThat(Ledger.number(connection, "SELECT sum(cents) FROM " + schema + ".account")).isEqualTo(500);
                 assertThat(project.resolve("target/surefire-reports/shop.DepositsSliceTest.txt")).content()
                         .contains("Tests run: 1, Failures: 0, Errors: 0, Skipped: 0");
+                assertThat(project.resolve("target/surefire-reports/shop.NewsletterTest.txt")).content()
+                        .contains("Tests run: 2, Failures: 0, Errors: 0, Skipped: 0");
             } finally {
                 statement.execute("DROP SCHEMA IF EXISTS " + schema + " CASCADE");
             }

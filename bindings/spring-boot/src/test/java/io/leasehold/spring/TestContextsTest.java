@@ -118,6 +118,18 @@ class TestContextsTest extends WithContext {
     }
 
     @Test
+    void aResetOfTheBeanReachesTheAnnotations() {
+        for (Class<?> test : new Class<?>[] {Classes.class, Slice.class}) {
+            with(test, context -> {
+                Service service = context.getBean(Service.class);
+                String first = service.once();
+                context.getBean(Leasehold.class).reset();
+                assertThat(service.once()).isNotEqualTo(first);
+            });
+        }
+    }
+
+    @Test
     void anImportedAutoConfigurationUsesTheProperties() {
         with(Configured.class, context -> {
             assertThat(context.getBean(Supplier.class).get()).isEqualTo("locked");
