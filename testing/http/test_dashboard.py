@@ -478,6 +478,7 @@ def test_each_holder_of_a_semaphore_has_its_own_break(page, serve):
     server = serve("--allow", "break")
     healthy, dead = (acquire(server, "pool", slots=2, holder=host) for host in ["web-1", "web-2"])
     page.goto(f"{server.url}/#/locks/pool")
+    expect(page.get_by_text("Semaphore · Limit 2")).to_be_visible()
     holder = page.locator(".holder").filter(has_text="web-2")
     expect(holder).to_contain_text(f"Fencing token{dead['token']}")
     expect(holder).not_to_contain_text("pid")

@@ -87,11 +87,16 @@ def test_readers_share_and_slots_are_counted(serve, cli):
     first, second = (acquire(server, "smtp", slots=2) for _ in range(2))
     refused(server, "smtp", "held", slots=2)
     assert cli("run", "smtp", "--slots", 2, "--busy", "fail", "--", "true").returncode == 75
-    problem(post(server, "smtp", slots=3), 400, "LH0132")
+    refused(server, "smtp", "held", slots=3)
     expect(release(server, first), 204)
-    acquire(server, "smtp", slots=2)
-    refused(server, "smtp", "held", slots=2)
+    acquire(server, "smtp", slots=3)
+    refused(server, "smtp", "held", slots=3)
+    assert status(server, "smtp")["limit"] == 2
     expect(renew(server, second), 200)
+    expect(release(server, second), 204)
+    for _ in range(2):
+        acquire(server, "smtp", slots=3)
+    assert status(server, "smtp")["limit"] == 3
 
 
 def test_each_waiter_gets_its_turn_and_a_closed_one_leaves_the_queue(serve):

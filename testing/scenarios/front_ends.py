@@ -134,7 +134,6 @@ _WORDS = {
     "LH0031 held_too_long": "stopped",
     "LH0101": "unreachable",
     "LH0111": "unsupported",
-    "LH0132": "conflict",
     **dict.fromkeys(["LH0003", "LH0004", "LH0005", "LH0080", "LH0400"], "invalid"),
 }
 

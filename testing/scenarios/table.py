@@ -144,11 +144,14 @@ def readers_share_a_lock_and_exclude_a_writer(scene: Scene) -> object:
     return scene.run("lock", wait=0, shared=True), scene.run("lock", wait=0)
 
 
-@row(("busy", "conflict"), needs="modes")
-def a_semaphore_has_one_size(scene: Scene) -> object:
-    scene.hold(scene.other.semaphore(scene.name, 2))
-    scene.enter("lock", slots=2)
-    return scene.run("lock", wait=0, slots=2), scene.run("lock", wait=0, slots=3)
+@row(("busy", "busy", "held", "busy"), needs="modes")
+def a_semaphore_keeps_to_its_lowest_limit(scene: Scene) -> object:
+    low = scene.hold(scene.other.semaphore(scene.name, 2))
+    scene.enter("lock", slots=3)
+    under_two = scene.run("lock", wait=0, slots=2), scene.run("lock", wait=0, slots=3)
+    low.release()
+    scene.hold(scene.other.semaphore(scene.name, 3))
+    return *under_two, scene.run("lock", wait=0, slots=3), scene.run("lock", wait=0, slots=2)
 
 
 @row("invalid")

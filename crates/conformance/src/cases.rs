@@ -17,6 +17,7 @@ mod fresh;
 mod idempotence;
 mod inspect;
 mod ledger;
+mod limits;
 mod lock_delay;
 mod model;
 mod renewal;
@@ -79,6 +80,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
         clocks::CASES,
         cancellation::CASES,
         cooldown::CASES,
+        limits::CASES,
         inspect::CASES,
         batch::CASES,
         upgrade::CASES,

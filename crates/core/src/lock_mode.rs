@@ -81,11 +81,18 @@ impl LockMode {
         sum > self.of as u64 || sum > other.of as u64
     }
 
-    /// Returns whether the two shares are permits with different limits. Stores reject this: 3 slots on one
-    /// client and 5 on another is always a deployment mistake.
+    /// Returns the limit of the semaphore, or `None` if the share is not one of permits.
     #[must_use]
-    pub const fn disagrees(self, other: Self) -> bool {
-        self.of != other.of && self.of != FULL && other.of != FULL
+    pub const fn limit(self) -> Option<u32> {
+        if self.of == FULL { None } else { Some(self.of) }
+    }
+
+    /// Returns whether a lease in this mode gives all that `wanted` asks for. Permits do so if they are at least as
+    /// many, and were granted under a limit that is no higher.
+    #[must_use]
+    pub const fn covers(self, wanted: Self) -> bool {
+        let is_same_kind = self.limit().is_some() == wanted.limit().is_some();
+        self.take == FULL || (is_same_kind && self.take >= wanted.take && self.of <= wanted.of)
     }
 }
 
@@ -151,11 +158,25 @@ mod tests {
     }
 
     #[test]
-    fn only_different_permit_limits_disagree() {
-        let three = LockMode::permits(1, 3).unwrap();
-        let five = LockMode::permits(1, 5).unwrap();
-        assert!(three.disagrees(five));
-        assert!(!three.disagrees(LockMode::EXCLUSIVE));
-        assert!(!LockMode::SHARED.disagrees(five));
+    fn only_permits_have_a_limit() {
+        assert_eq!(LockMode::permits(1, 1).unwrap().limit(), Some(1));
+        assert_eq!(LockMode::permits(2, 5).unwrap().limit(), Some(5));
+        for mode in [LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::UPGRADEABLE] {
+            assert_eq!(mode.limit(), None);
+        }
+    }
+
+    #[test]
+    fn permits_cover_as_many_under_a_limit_that_is_no_lower() {
+        let permits = |take, of| LockMode::permits(take, of).unwrap();
+        let held = permits(2, 4);
+        for wanted in [held, permits(1, 4), permits(2, 8)] {
+            assert!(held.covers(wanted), "{wanted}");
+        }
+        for wanted in [permits(3, 8), permits(1, 3), LockMode::SHARED, LockMode::EXCLUSIVE] {
+            assert!(!held.covers(wanted), "{wanted}");
+        }
+        assert!(LockMode::EXCLUSIVE.covers(held));
+        assert!(!LockMode::UPGRADEABLE.covers(held));
     }
 }

@@ -196,6 +196,15 @@ pub struct Entry {
     pub ttl: Duration,
 }
 
+impl Snapshot {
+    /// Returns the limit of a semaphore that is in force: the lowest among its holders and waiters. It is `None` if no
+    /// permit is held or awaited, because a store keeps a limit only with the claims that state it.
+    #[must_use]
+    pub fn limit(&self) -> Option<u32> {
+        self.holders.iter().chain(&self.waiters).filter_map(|entry| entry.lock_mode.limit()).min()
+    }
+}
+
 impl Entry {
     /// Returns whether the entry never expires, like the lock of a third-party client that set no TTL.
     #[must_use]

@@ -91,8 +91,9 @@ pub type OnResult<'a, T> = &'a (dyn Fn(usize, Result<T>) + Sync);
 /// 12. **Only the owner renews or releases.** Both affect the claim with the given id and no other, whatever
 ///     has happened to that claim.
 /// 13. **Cooldowns** ([`ReleaseMode::Closed`]) keep all claims out for their duration, and end automatically.
-/// 14. **Mismatched sizes are rejected.** If one claim on a name has a limit of 3 permits and another a limit
-///     of 5, the later one gets an error.
+/// 14. **The claims on a name may have different limits.** Each is granted once it and the claims ahead of it fit the
+///     smallest of their limits, so the permits that are held never exceed the limit of any holder. A higher limit
+///     applies as soon as no holder or earlier waiter has a lower one, and the waiters that then fit are woken.
 /// 15. **Reads have no side effects.** [`inspect`](Store::inspect) and [`list`](Store::list) leave no trace.
 /// 16. **A batch is all or nothing.** [`claim_all`](Store::claim_all) either grants every claim atomically or
 ///     leaves nothing of any claim, not even a queue entry. Repeating it returns the same grants. Two claims
@@ -102,7 +103,7 @@ pub type OnResult<'a, T> = &'a (dyn Fn(usize, Result<T>) + Sync);
 ///     every waiter and new claim, until the other holders leave room and the lock is not in cooldown; it
 ///     gets a new token but no extra time. Resending the held share cancels a pending upgrade, and a try
 ///     leaves no pending upgrade. Only a share that excludes its own kind may grow, so two upgrades never
-///     wait for each other; any other upgrade is rejected. A request whose
+///     wait for each other; any other upgrade is rejected, as is a change of the limit. A request whose
 ///     [`Claim::mode_sequence`](crate::Claim::mode_sequence) is older than one already executed changes nothing. A claim
 ///     that does not hold the lock keeps the share that it was submitted with.
 /// 18. **A lease can pass to another owner without the lock becoming free.** A claim that

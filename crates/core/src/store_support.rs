@@ -30,9 +30,7 @@ pub use crate::store::trial_marker;
 pub use crate::url::check_unix_socket;
 pub use crate::url::files::{MemoryFile, RotatedFile, read_file};
 pub use crate::url::secret::{Login, MAX_SECRET_BYTES, fetched_secret, load_secret, read_secret};
-pub use claims::{
-    batch_result, check_distinct_names, claim_status, encode_cooldown, mode_conflict, queue_claim_status,
-};
+pub use claims::{batch_result, check_distinct_names, claim_status, encode_cooldown, queue_claim_status};
 pub use default_file::{Lookup, PROCESS_VARIABLES, absolute_variable, default_database};
 pub use dial::connect_promptly;
 pub use failure::never_connected;

@@ -22,6 +22,8 @@ pub struct LockStatus {
     name: String,
     /// The kind of lock, inferred from the first holder or waiter. Null if there is neither.
     kind: Option<LockKind>,
+    /// The limit of a semaphore that is in force: the lowest among its holders and waiters. Null for other locks.
+    limit: Option<u32>,
     state: State,
     /// Whether the holder is a `run --also` that is still waiting for another lock. Its command has not
     /// started.
@@ -134,6 +136,7 @@ impl LockStatus {
             v: V1,
             name: view::short_name(client, snapshot.name.as_str()).to_owned(),
             kind: LockKind::of(snapshot),
+            limit: snapshot.limit(),
             state: State::with(snapshot, ledger_state),
             reserved,
             token: snapshot.holders.first().and_then(|holder| holder.token).map(FencingToken::from),

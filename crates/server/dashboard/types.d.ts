@@ -130,6 +130,8 @@ type JobRow = LockRow & { job: Job };
 interface LockRow {
   name: string;
   kind: "mutex" | "rwlock" | "semaphore" | null;
+  /** A semaphore's limit in force. */
+  limit: number | null;
   /** The dashboard adds `unreadable`. */
   state: "free" | "paused" | "held" | "shared" | "cooling" | "suspect" | "expired" | "unreadable";
   reserved: boolean;

@@ -193,6 +193,8 @@ fn check_queue(budget: &Budget) -> bool {
     passed &= budget.walk("queue", "four clients, at random", QueueModel::large(None), &required);
     passed &=
         budget.walk("queue", "readers and writers, at random", QueueModel::with_readers(), &[queue::SHARED]);
+    let mixed = QueueModel::with_mixed_limits();
+    passed &= budget.walk("queue", "mixed limits, at random", mixed, &[queue::MIXED_LIMITS]);
     for mutant in queue::Mutant::ALL {
         passed &= budget.detects(mutant, QueueModel::for_mutant(mutant));
     }

@@ -7,9 +7,7 @@
 mod client;
 mod config;
 
-use leasehold_core::{
-    BootTime, ClaimKind, Counter, LockMode, Moment, Queue, ServerTime, Token, Verdict, admit,
-};
+use leasehold_core::{BootTime, ClaimKind, Counter, LockMode, Moment, Queue, ServerTime, Token};
 use stateright::{Model, Property};
 
 pub use client::{Client, Phase};
@@ -29,6 +27,8 @@ pub const TRANSFERRED: &str = "a lease is transferred to a successor";
 pub const HANDED_OFF: &str = "a release grants the lock to a default waiter";
 /// Coverage property: two readers hold the lock.
 pub const SHARED: &str = "two readers hold the lock";
+/// Coverage property: permits with different limits are held together.
+pub const MIXED_LIMITS: &str = "permits with different limits are held together";
 
 /// Coverage flags: the situations reached so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -134,12 +134,10 @@ impl World {
         }
     }
 
-    /// Returns whether all current holders have compatible lock modes.
-    fn holders_are_compatible(&self, model: &QueueModel) -> bool {
+    fn held_modes(&self, model: &QueueModel) -> Vec<LockMode> {
         let now = at_millis(self.time);
         let holds = |(client, number): (&Client, u8)| client.holds(now).then(|| model.lock_mode(number));
-        let lock_modes: Vec<LockMode> = self.clients.iter().zip(0..).filter_map(holds).collect();
-        (1..lock_modes.len()).all(|index| admit(&lock_modes[..index], lock_modes[index]) == Verdict::Admit)
+        self.clients.iter().zip(0..).filter_map(holds).collect()
     }
 
     fn readers(&self) -> usize {
@@ -166,8 +164,13 @@ impl QueueModel {
         let waits = running().any(|client| matches!(client.phase, Phase::Waiting { queued: true, .. }));
         let held = running()
             .any(|client| matches!(client.phase, Phase::Holding { .. } | Phase::Transferring { .. }));
-        // Running clients have done all due work, so a free lock here means a missed notification.
-        world.idled |= waits && !held && then > world.idle_allowed_until;
+        let claims = |(client, number): (&Client, u8)| {
+            (client.is_running(world.time) && client.phase != Phase::Idle).then(|| self.lock_mode(number))
+        };
+        let claimed: Vec<LockMode> = world.clients.iter().zip(0..).filter_map(claims).collect();
+        // Running clients have done all due work, so a lock that is free, or has room for all, means a missed
+        // notification.
+        world.idled |= waits && (!held || fit_together(&claimed)) && then > world.idle_allowed_until;
         world.time = then;
     }
 
@@ -334,7 +337,7 @@ impl Model for QueueModel {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("all holders have compatible lock modes", |model: &Self, world: &World| {
-                world.holders_are_compatible(model)
+                fit_together(&world.held_modes(model))
             }),
             Property::always("tokens rise", |_, world: &World| !world.token_regression),
             Property::always("who came first is served first", |_, world: &World| !world.overtaken),
@@ -348,8 +351,17 @@ impl Model for QueueModel {
             Property::sometimes(TRANSFERRED, |_, world: &World| world.coverage.transferred),
             Property::sometimes(HANDED_OFF, |_, world: &World| world.coverage.handed_off),
             Property::sometimes(SHARED, |_, world: &World| world.readers() > 1),
+            Property::sometimes(MIXED_LIMITS, |model: &Self, world: &World| {
+                world.held_modes(model).windows(2).any(|pair| pair[0].of() != pair[1].of())
+            }),
         ]
     }
+}
+
+/// Returns whether all that these modes take is within the limit of each.
+fn fit_together(lock_modes: &[LockMode]) -> bool {
+    let taken: u64 = lock_modes.iter().map(|mode| u64::from(mode.take())).sum();
+    lock_modes.iter().all(|mode| taken <= u64::from(mode.of()))
 }
 
 fn millis(at: BootTime) -> u32 {

@@ -135,6 +135,7 @@ fn details(
         text.push_str(&format!("   token {token}   {}", humanize(entry.age)));
     }
     let mut rows = job.map(jobs::status_rows).unwrap_or_default();
+    rows.extend(describe_limit(snapshot).map(|text| ("limit", text)));
     for entry in &snapshot.holders {
         if view::is_foreign(entry) {
             rows.extend(foreign_rows(entry));
@@ -180,6 +181,20 @@ fn details(
     let rows: Vec<_> = rows.into_iter().map(|(label, text)| (label, sanitize(&text))).collect();
     text.push_str(&format_rows_at(COLUMN, rows.iter().map(|(label, text)| (*label, text))));
     text
+}
+
+/// Describes a semaphore's limit. While the limits differ, it names a host that has the one in force.
+fn describe_limit(snapshot: &Snapshot) -> Option<String> {
+    let limit = snapshot.limit()?;
+    let permits = snapshot.holders.iter().map(|entry| entry.lock_mode).filter(|mode| mode.limit().is_some());
+    let taken: u64 = permits.map(|mode| u64::from(mode.take())).sum();
+    let entries = || snapshot.holders.iter().chain(&snapshot.waiters);
+    let highest = entries().filter_map(|entry| entry.lock_mode.limit()).max()?;
+    if highest == limit {
+        return Some(format!("{limit} · {taken} taken"));
+    }
+    let host = &entries().find(|entry| entry.lock_mode.limit() == Some(limit))?.owner.host;
+    Some(format!("{limit} · {taken} taken · set by {host}, while others allow up to {highest}"))
 }
 
 /// Returns the rows for a third-party holder, of which only the stored value is known.

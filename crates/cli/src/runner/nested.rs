@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use crate::output::error::Failure;
 use crate::output::exit;
 use crate::runner::control::client::{self, Request};
-use crate::runner::plan::Plan;
+use crate::runner::plan::{Plan, lock_mode};
 use crate::runner::script_lease::exports;
 use crate::sys::ffi;
 
@@ -97,9 +97,9 @@ impl OuterRun {
             return Some(format!("this run also needs {missing}, and both must be acquired together"));
         }
         let theirs = self.response()["share"].as_str().unwrap_or("?");
-        let ours = plan.mode.to_string();
-        (theirs != ours)
-            .then(|| sanitize(&format!("its lock mode is {theirs}, but this run requests {ours}")))
+        let ours = plan.mode;
+        let can_nest = lock_mode::parse_mode(theirs).is_some_and(|held| lock_mode::can_nest(held, ours));
+        (!can_nest).then(|| sanitize(&format!("its lock mode is {theirs}, but this run requests {ours}")))
     }
 
     fn response(&self) -> &Value {

@@ -1,6 +1,6 @@
 //! Clause 16: a batch of claims is granted atomically, or not at all and without leaving anything behind.
 
-use leasehold_core::{Claim, ClaimStatus, Code, LockMode, LockName, Op, State};
+use leasehold_core::{Claim, ClaimStatus, LockMode, LockName, Op, State};
 
 use super::cancellation::{at_every_poll, chaos, unknown};
 use super::waits::wakes;
@@ -19,7 +19,7 @@ super::cases! {
     c16_a_retry_repeats_the_grants [Batch],
     c16_two_claims_of_one_name_are_refused [Batch],
     c16_a_late_claim_fails_the_batch [Batch],
-    c16_a_different_limit_fails_the_batch [Batch, LockModes],
+    c16_a_batch_keeps_to_the_lowest_limit [Batch, LockModes],
     c16_the_wait_for_the_blocking_lock_ends [Batch],
     c16_a_waiter_for_one_lock_is_woken [Batch, Queue],
     c16_readers_of_several_names_hold_together [Batch, LockModes],
@@ -223,16 +223,18 @@ async fn c16_a_late_claim_fails_the_batch(ctx: &Context) -> Check {
     expect_all_free(ctx, &claims).await
 }
 
-async fn c16_a_different_limit_fails_the_batch(ctx: &Context) -> Check {
+async fn c16_a_batch_keeps_to_the_lowest_limit(ctx: &Context) -> Check {
     let mut claims = batch(ctx, &["a", "b"])?;
     claims[1].lock_mode = LockMode::permits(1, 5)?;
-    let three = Claim { lock_mode: LockMode::permits(1, 3)?, ..ctx.attempt(&claims[1].name) };
-    ctx.two.granted(&three).await?;
-    let Err(error) = ctx.one.claim_all(&claims).await else {
-        return Err(Failure::new("permits of 3 and of 5 were accepted on one lock"));
-    };
-    ensure!(error.code() == Code::DISAGREES, "{error}");
-    ctx.two.is_free(&claims[0].name).await.map(drop)
+    let low = Claim { lock_mode: LockMode::permits(1, 2)?, ..ctx.attempt(&claims[1].name) };
+    let high = Claim { lock_mode: LockMode::permits(1, 5)?, ..ctx.attempt(&claims[1].name) };
+    ctx.two.granted(&low).await?;
+    ctx.two.granted(&high).await?;
+    let (index, _) = ctx.one.none(&claims).await?;
+    ensure!(index == 1, "claim {index} was reported instead of the one for the semaphore");
+    ctx.two.is_free(&claims[0].name).await?;
+    ctx.two.release_held(&high).await?;
+    ctx.one.all(&claims).await.map(drop)
 }
 
 async fn c16_the_wait_for_the_blocking_lock_ends(ctx: &Context) -> Check {

@@ -1,5 +1,4 @@
-//! Clauses 13 and 14: a cooldown blocks all claims until it expires, and conflicting permit counts on one
-//! lock are rejected.
+//! Clause 13: a cooldown blocks all claims until it expires.
 
 use std::time::Duration;
 
@@ -19,9 +18,6 @@ super::cases! {
     c13_only_a_holder_starts_a_cooldown [Cooldown],
     c13_a_zero_cooldown_has_no_effect [Cooldown],
     c13_a_shorter_cooldown_does_not_end_a_longer_one [Cooldown, LockModes],
-    c14_a_different_limit_is_refused [LockModes],
-    c14_a_different_limit_is_refused_while_a_claim_waits [LockModes, Queue],
-    c14_a_different_limit_is_accepted_on_an_empty_queue [LockModes],
 }
 
 async fn start_cooldown(ctx: &Context, text: &str, lasting: Duration) -> Check<Claim> {
@@ -155,46 +151,5 @@ async fn c13_a_shorter_cooldown_does_not_end_a_longer_one(ctx: &Context) -> Chec
     ctx.advance(ctx.cooldown() / 5).await;
     let cooldown = ctx.two.in_cooldown(&ctx.attempt(&name)).await?;
     ensure!(cooldown.note.text() == Some("long"), "the longer cooldown must win: {cooldown:?}");
-    Ok(())
-}
-
-fn permits(ctx: &Context, text: &str, take: u32, of: u32) -> Check<Claim> {
-    Ok(Claim { lock_mode: LockMode::permits(take, of)?, ..ctx.claim(&name(text)?) })
-}
-
-async fn refused(ctx: &Context, claim: &Claim) -> Check {
-    for client in [&ctx.one, &ctx.two] {
-        let Err(error) = client.claim(claim).await else {
-            return Err(Failure::new("permits of 3 and of 5 were accepted on one lock"));
-        };
-        ensure!(!error.outcome_unknown(), "a rejection must have a known outcome: {error}");
-        ensure!(!error.is_retryable(), "a rejection must not be retryable: {error}");
-    }
-    Ok(())
-}
-
-async fn c14_a_different_limit_is_refused(ctx: &Context) -> Check {
-    let three = permits(ctx, "size", 1, 3)?;
-    let five = permits(ctx, "size", 1, 5)?;
-    ctx.one.granted(&three).await?;
-    refused(ctx, &five).await?;
-    let snapshot = ctx.one.inspect(&three.name).await?;
-    ensure!(snapshot.waiters.is_empty(), "a rejected claim must leave no queue entry: {snapshot:?}");
-    ctx.one.granted(&permits(ctx, "size", 2, 3)?).await?;
-    Ok(())
-}
-
-async fn c14_a_different_limit_is_refused_while_a_claim_waits(ctx: &Context) -> Check {
-    let holder = ctx.claim(&name("size")?);
-    ctx.one.granted(&holder).await?;
-    ctx.one.waits(&permits(ctx, "size", 1, 3)?).await?;
-    refused(ctx, &permits(ctx, "size", 1, 5)?).await
-}
-
-async fn c14_a_different_limit_is_accepted_on_an_empty_queue(ctx: &Context) -> Check {
-    let three = permits(ctx, "size", 1, 3)?;
-    ctx.one.granted(&three).await?;
-    ctx.one.release_held(&three).await?;
-    ctx.one.granted(&permits(ctx, "size", 5, 5)?).await?;
     Ok(())
 }

@@ -146,9 +146,10 @@ async fn c20_a_batch_respects_lock_modes(ctx: &Context) -> Check {
     let granted = results.iter().flatten().filter(|status| matches!(status.state, State::Granted(_)));
     ensure!(granted.count() == 2, "two of three claims fit two permits: {results:?}");
     let results = ctx.one.fresh(&[claim(&permits, LockMode::permits(1, 5)?), ctx.attempt(&read)]).await?;
+    let waiting = results.iter().flatten().filter(|status| matches!(status.state, State::Waiting { .. }));
     ensure!(
-        matches!(&results[..], [Err(_), Ok(writer)] if matches!(writer.state, State::Waiting { .. })),
-        "another size must be rejected, and a writer must wait for readers: {results:?}"
+        waiting.count() == 2,
+        "a higher limit must wait for the lower, and a writer for readers: {results:?}"
     );
 
     ctx.one.release_fresh(&readers[0]).await?;

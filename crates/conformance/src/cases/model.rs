@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use leasehold_core::{
-    BatchResult, Claim, ClaimId, ClaimKind, ClaimStatus, Cursor, Error, LockDelay, LockMode, LockName,
-    MemoryStore, Note, QueuePolicy, Release, ReleaseMode, Renew, ServerTime, Snapshot, State, Store, Tenure,
-    Token,
+    BatchResult, Claim, ClaimId, ClaimKind, ClaimStatus, Cursor, Error, LockDelay, LockMode, LockModeSupport,
+    LockName, MemoryStore, Note, QueuePolicy, Release, ReleaseMode, Renew, ServerTime, Snapshot, State,
+    Store, Tenure, Token,
 };
 
 use self::compare::{TokenTracker, renewals, snapshots, states};
@@ -57,6 +57,7 @@ async fn random_operations_agree_with_the_model(ctx: &Context) -> Check {
         "settled",
     ];
     wanted.extend(capabilities.atomic_batch.then_some(["all", "none"]).into_iter().flatten());
+    wanted.extend((capabilities.lock_modes == LockModeSupport::Any).then_some("mixed limits"));
     wanted.extend(capabilities.conversion.then_some("reshaped"));
     wanted.extend(capabilities.transfer.then_some("succeeded"));
     wanted.extend(ctx.features.direct_handoff.then_some("passed on"));
@@ -466,6 +467,10 @@ impl<'a> Pair<'a> {
     async fn compare_snapshots(&mut self, name: &LockName) -> Check {
         let one = self.store().inspect(name).await?;
         let model = self.model.inspect(name).await?;
+        let limits = model.holders.iter().filter_map(|entry| entry.lock_mode.limit());
+        if limits.clone().min() != limits.max() {
+            self.count("mixed limits");
+        }
         snapshots(&one, &model)
     }
 

@@ -22,7 +22,7 @@ const TASKS: u32 = 8;
 /// Claims per task and batch.
 const CLAIMS: u64 = 40;
 const MAX_BATCHES: u64 = 5;
-/// Lock names and their permit counts. Zero means a read-write lock.
+/// Lock names and their usual limits. Zero means a read-write lock.
 const NAMES: [(&str, u32); 3] = [("mutex", 0), ("readers:writers", 0), ("three", 3)];
 
 async fn workload_with_injected_faults_keeps_every_guarantee(ctx: &Context) -> Check {
@@ -235,7 +235,7 @@ impl Task<'_> {
         let lock_mode = match permits {
             0 if names > 1 && text != NAMES[0].0 && self.rng.bool() => LockMode::SHARED,
             0 => LockMode::EXCLUSIVE,
-            of => LockMode::permits(self.rng.u32(1..=2), of)?,
+            of => LockMode::permits(self.rng.u32(1..=2), self.rng.u32(of - 1..=of + 1))?,
         };
         let turns = [QueuePolicy::Now, QueuePolicy::Any, QueuePolicy::Fifo, QueuePolicy::Fifo];
         let turns = if capabilities.queueing == Queueing::Never { &turns[..2] } else { &turns };

@@ -47,11 +47,6 @@ impl Queue {
             self.members[index].until = at.boot.after(WAITER_TTL);
             self.members[index].renewed = at.boot;
         }
-        if let Some(theirs) =
-            self.members.iter().map(|m| m.lock_mode).find(|lock_mode| claim.lock_mode.disagrees(*lock_mode))
-        {
-            return Err(Rejection::Disagrees { theirs });
-        }
         if let Some(cooldown) = &self.cooldown {
             let remaining = cooldown.to_cooldown(at.boot);
             if mine.is_none() {

@@ -19,9 +19,6 @@ impl Queue {
         if claim.mode_sequence < entry.mode_sequence && !crate::fault!("stale_conversion_applied") {
             return Err(Rejection::Outdated);
         }
-        if held.disagrees(claim.lock_mode) {
-            return Err(Rejection::Disagrees { theirs: held });
-        }
         // A smaller amount under a different limit may still conflict, such as two of three permits alongside
         // five readers.
         if held.of() != claim.lock_mode.of() {

@@ -9,11 +9,6 @@ pub enum Rejection {
     Late,
     /// The owner has changed the claim's share since this request was sent.
     Outdated,
-    /// Another claim on the lock uses a different number of permits.
-    Disagrees {
-        /// The other claim's share.
-        theirs: LockMode,
-    },
     /// The holder asked to upgrade a share that several claims can hold. Two such upgrades would deadlock.
     CannotGrow {
         /// The held share.
@@ -50,25 +45,18 @@ impl Rejection {
             Self::Outdated => {
                 error(StoreErrorKind::Unavailable, "a later request has changed the lock mode").into()
             }
-            Self::Disagrees { theirs } => ConfigError::new(format!(
-                "{name}: {mine} permits here, {theirs} elsewhere: all clients must use the same number of \
-                 permits"
-            ))
-            .code(Code::DISAGREES)
-            .help("use the same number in every client, or wait until the others have released the lock")
-            .into(),
             Self::CannotGrow { held } => config_error(
                 format!(
                     "{name}: a lease that is {held} cannot become {mine}: two such upgrades would deadlock"
                 ),
                 "acquire it as upgradeable, or release it and acquire it again",
             ),
-            Self::OtherKind { held } => config_error(
-                format!(
-                    "{name}: a lease that is {held} cannot become {mine}: the lock modes are incompatible"
-                ),
-                "release it and acquire it again",
-            ),
+            Self::OtherKind { held } => ConfigError::new(format!(
+                "{name}: a lease that is {held} cannot become {mine}: the lock modes are incompatible"
+            ))
+            .code(Code::DISAGREES)
+            .help("release it and acquire it again")
+            .into(),
             Self::OtherShare { stands: current_mode } => config_error(
                 format!("{name}: the claim is registered as {current_mode} and cannot become {mine}"),
                 "request the original lock mode; it can be changed once the lock is held",

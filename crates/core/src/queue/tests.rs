@@ -28,9 +28,9 @@ enum Step {
     Advance(Duration),
 }
 
-fn steps() -> Vec<Step> {
+fn steps(modes: &[LockMode]) -> Vec<Step> {
     let states = (0..CLAIMS).flat_map(|claim| {
-        MODES.into_iter().flat_map(move |lock_mode| {
+        modes.iter().flat_map(move |&lock_mode| {
             POLICIES.map(|queue_policy| Step::Submit(claim, lock_mode, queue_policy))
         })
     });
@@ -262,7 +262,7 @@ fn search(scenario: &Scenario, depth: usize, count: &mut u64) {
     if depth == 0 {
         return;
     }
-    for step in steps() {
+    for step in steps(&MODES) {
         let mut scenario = scenario.clone();
         scenario.apply(step);
         search(&scenario, depth - 1, count);
@@ -278,7 +278,17 @@ fn invariants_hold_in_every_short_scenario() {
 
 #[test]
 fn invariants_hold_in_long_random_scenarios() {
-    let steps = steps();
+    run_random_scenarios(&MODES);
+}
+
+#[test]
+fn invariants_hold_with_mixed_limits() {
+    let shares = [(1, 1), (1, 2), (1, 3), (2, 3), (3, 3), (2, 5)];
+    run_random_scenarios(&shares.map(|(take, of)| LockMode::permits(take, of).unwrap()));
+}
+
+fn run_random_scenarios(modes: &[LockMode]) {
+    let steps = steps(modes);
     // An inline xorshift generator gives the same scenarios on each run without another dependency.
     let mut rng: u64 = 0x9e37_79b9_7f4a_7c15;
     let mut roll = |sides: usize| {

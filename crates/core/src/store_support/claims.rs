@@ -4,19 +4,14 @@ use std::time::Duration;
 
 use crate::queue::{duplicate_name_error, first_duplicate};
 use crate::{
-    BatchResult, BatchState, Claim, ClaimId, ClaimStatus, Cooldown, LockMode, Moment, Note, Owner, Queue,
-    Rejection, Result, State, Watch,
+    BatchResult, BatchState, Claim, ClaimId, ClaimStatus, Cooldown, Moment, Note, Owner, Queue, Result,
+    State, Watch,
 };
 
 /// Fails if a batch names one lock twice.
 pub fn check_distinct_names(claims: &[Claim]) -> Result<()> {
     let duplicate = first_duplicate(claims.iter().map(|claim| &claim.name));
     duplicate.map_or(Ok(()), |index| Err(duplicate_name_error(&claims[index].name).into()))
-}
-
-/// Returns the rejection for a claim whose number of permits differs from that of a claim ahead of it.
-pub fn mode_conflict(ahead: &[LockMode], mine: LockMode) -> Option<Rejection> {
-    ahead.iter().find(|mode| mine.disagrees(**mode)).map(|&theirs| Rejection::Disagrees { theirs })
 }
 
 /// Builds a claim's status in a store that has neither a [`Queue`] nor a readable clock.

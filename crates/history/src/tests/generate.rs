@@ -45,14 +45,16 @@ pub(super) fn valid_history(seed: u64) -> Vec<Record> {
 }
 
 fn actor(rng: &mut fastrand::Rng, process: u32, number: u64) -> Actor {
-    let permits = |take| LockMode::permits(take, 3).unwrap();
+    let permits = |take, of| LockMode::permits(take, of).unwrap();
     let kinds = [
         ("mutex", LockMode::EXCLUSIVE),
         ("mutex", LockMode::EXCLUSIVE),
         ("files", LockMode::EXCLUSIVE),
         ("files", LockMode::SHARED),
-        ("three", permits(1)),
-        ("three", permits(2)),
+        ("pool", permits(1, 3)),
+        ("pool", permits(2, 3)),
+        ("pool", permits(1, 2)),
+        ("pool", permits(1, 5)),
     ];
     let (name, lock_mode) = kinds[rng.usize(..kinds.len())];
     let claim = Claim {

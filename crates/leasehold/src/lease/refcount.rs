@@ -173,7 +173,7 @@ impl<'a> ScopedAcquire<'a> {
         let Some(held) = held.filter(|held| held.shared.id == shared.id) else { return Ok(None) };
         // Use the current mode, since the lease may have been upgraded or downgraded.
         let mode = shared.mode();
-        if !covers(mode, options.mode) {
+        if !mode.covers(options.mode) {
             return Err(cannot_widen(&self.key.1, mode, options.mode).into());
         }
         let ignored = ignored_options(&held.options, options);
@@ -226,11 +226,6 @@ impl Drop for ScopedAcquire<'_> {
     }
 }
 
-/// Returns whether the `held` mode satisfies a request for `wanted`.
-fn covers(held: LockMode, wanted: LockMode) -> bool {
-    held == LockMode::EXCLUSIVE || (held.of() == wanted.of() && held.take() >= wanted.take())
-}
-
 /// Returns the options in which a later acquire asks for more than the first.
 fn ignored_options(first: &AcquireOptions, later: &AcquireOptions) -> Vec<&'static str> {
     let ignored = [
@@ -246,6 +241,8 @@ fn ignored_options(first: &AcquireOptions, later: &AcquireOptions) -> Vec<&'stat
 fn cannot_widen(name: &LockName, held: LockMode, wanted: LockMode) -> ConfigError {
     let help = if held == LockMode::UPGRADEABLE {
         "upgrade the lease that the scope holds instead of acquiring another"
+    } else if held.limit().is_some() && wanted.of() < held.of() {
+        "acquire it with the lower limit the first time; or release it and acquire it again"
     } else {
         // Only Rust has upgradeable locks, and this hint reaches every language.
         "acquire it in full the first time, as a write lock or with all the permits that it needs; or release it and \

@@ -12,9 +12,10 @@ impl Leasehold {
     /// The returned [`Lock`] acquires one permit; use [`Lock::permits`] for more. A permit is a lease: it has
     /// its own token, is renewed in the background, and expires after its TTL if the holder dies.
     ///
-    /// All users of a name must pass the same number of permits. While the semaphore has holders or waiters,
-    /// an acquire with a different number fails with LH0132, because a mismatch indicates an inconsistent
-    /// deployment.
+    /// The number may change while the semaphore is in use. An acquire waits until it fits the lowest number
+    /// among itself, the holders and the earlier waiters, so no holder sees more permits taken than it has
+    /// passed. A higher number applies once those with a lower one have left, and
+    /// [`Snapshot::limit`](crate::Snapshot::limit) returns the one in force.
     ///
     /// # Errors
     ///

@@ -80,6 +80,7 @@ export function freeLock(name) {
   return {
     name,
     kind: null,
+    limit: null,
     state: paused ? "paused" : "free",
     reserved: false,
     token: null,

@@ -309,7 +309,8 @@ function knownLockPage(lock, runs, events) {
   const breakable = lock.holders
     .filter((holder) => holder.token !== null && (lock.holders.length === 1 || isLate(holder)))
     .slice(0, MAX_HOLDERS);
-  const kind = [lock.kind && KINDS[lock.kind], lock.is_job && "Job"].filter(Boolean).join(" · ");
+  const limit = lock.limit && `Limit ${number(lock.limit)}`;
+  const kind = [lock.kind && KINDS[lock.kind], limit, lock.is_job && "Job"].filter(Boolean).join(" · ");
   const holderAndQueue = h("div.columns.even", { key: "holders" }, holdersCard(lock), queueCard(lock));
   // A job is about its runs, and any other lock about who holds it now.
   const cards = job

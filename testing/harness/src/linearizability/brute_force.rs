@@ -84,11 +84,13 @@ fn excludes(kind: Kind, one: Mode, other: Mode) -> bool {
 }
 
 fn fit(kind: Kind, modes: &[Mode]) -> bool {
-    let taken: u32 = modes.iter().map(|mode| if let Mode::Permits(some) = mode { *some } else { 0 }).sum();
+    let taken: u32 =
+        modes.iter().map(|mode| if let Mode::Permits { take, .. } = mode { *take } else { 0 }).sum();
     let pairs =
         modes.iter().enumerate().flat_map(|(at, one)| modes[..at].iter().map(move |other| (one, other)));
     let excluded = pairs.into_iter().any(|(one, other)| excludes(kind, *one, *other));
-    !excluded && if let Kind::Permits(all) = kind { taken <= all } else { true }
+    let exceeded = modes.iter().any(|mode| matches!(mode, Mode::Permits { of, .. } if taken > *of));
+    !excluded && !exceeded
 }
 
 fn follows(
@@ -161,7 +163,7 @@ pub(super) fn random_mode(rng: &mut fastrand::Rng, kind: Kind) -> Mode {
     match kind {
         Kind::Mutex | Kind::Once => Mode::All,
         Kind::ReadWrite => [Mode::Read, Mode::Upgradeable, Mode::Write][rng.usize(..3)],
-        Kind::Permits(all) => Mode::Permits(rng.u32(1..=all)),
+        Kind::Permits(all) => Mode::random_permits(rng, all),
         Kind::Reentrant => Mode::Scope(rng.u32(1..3)),
     }
 }

@@ -135,7 +135,7 @@ pub(super) const fn exclusive_mode(kind: Kind) -> Mode {
     match kind {
         Kind::Mutex | Kind::Once => Mode::All,
         Kind::ReadWrite => Mode::Write,
-        Kind::Permits(all) => Mode::Permits(all),
+        Kind::Permits(all) => Mode::Permits { take: all, of: all },
         // A scope that no task uses.
         Kind::Reentrant => Mode::Scope(1000),
     }
@@ -153,7 +153,7 @@ pub(super) fn lock(client: &Leasehold, scopes: &[Scope], kind: Kind, mode: Mode,
         (Kind::ReadWrite, Mode::Read) => Ok(client.rwlock(name).read()),
         (Kind::ReadWrite, Mode::Upgradeable) => Ok(client.rwlock(name).upgradeable()),
         (Kind::ReadWrite, Mode::Write) => Ok(client.rwlock(name).write()),
-        (Kind::Permits(all), Mode::Permits(some)) => Ok(client.semaphore(name, all).permits(some)),
+        (Kind::Permits(_), Mode::Permits { take, of }) => Ok(client.semaphore(name, of).permits(take)),
         (Kind::Reentrant, Mode::Scope(scope)) => Ok(scopes[scope as usize % SCOPES].lock(name)),
         _ => Err(Failure::new(format!("{kind:?} does not support {mode:?}"))),
     }
@@ -231,7 +231,7 @@ impl Task<'_> {
         match kind {
             Kind::Mutex | Kind::Once => Mode::All,
             Kind::ReadWrite => [Mode::Read, Mode::Read, Mode::Upgradeable, Mode::Write][self.rng.usize(..4)],
-            Kind::Permits(all) => Mode::Permits(self.rng.u32(1..=all)),
+            Kind::Permits(all) => Mode::random_permits(&mut self.rng, all),
             Kind::Reentrant => {
                 let host = u32::try_from(self.host.number * SCOPES).unwrap_or_default();
                 Mode::Scope(host + self.rng.u32(0..2))

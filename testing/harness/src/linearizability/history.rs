@@ -154,7 +154,7 @@ impl Replay<'_> {
         match response.what {
             EventKind::Granted(token, remaining) => {
                 self.push(asked, answered, Step::Granted { lease_id: self.lease_id, mode, token });
-                if matches!(mode, Mode::Read | Mode::Upgradeable | Mode::Permits(_)) {
+                if matches!(mode, Mode::Read | Mode::Upgradeable | Mode::Permits { .. }) {
                     self.allow_late_grant(asked, (first.at, response.at), mode);
                 }
                 // A lease may already have expired when the caller receives it.

@@ -12,7 +12,7 @@ pub enum Kind {
     Mutex,
     /// Any number of readers, or one writer.
     ReadWrite,
-    /// A semaphore with this many permits.
+    /// A semaphore whose clients have limits of up to this many permits.
     Permits(u32),
     /// One scope at a time, which may reacquire the lock with the same token.
     Reentrant,
@@ -31,19 +31,30 @@ pub enum Mode {
     Upgradeable,
     /// To write.
     Write,
-    /// This many permits.
-    Permits(u32),
+    /// Permits of a semaphore.
+    Permits {
+        /// How many.
+        take: u32,
+        /// The client's own limit.
+        of: u32,
+    },
     /// Exclusive access for this scope.
     Scope(u32),
 }
 
 impl Mode {
+    /// Returns a random request for permits. Half of them have a random limit instead of the highest.
+    pub(super) fn random_permits(rng: &mut fastrand::Rng, highest: u32) -> Self {
+        let of = if rng.bool() { highest } else { rng.u32(1..=highest) };
+        Self::Permits { take: rng.u32(1..=of), of }
+    }
+
     /// Returns whether changing from `self` to `other` is an upgrade.
     fn is_upgrade_to(self, other: Self) -> bool {
         let size = |mode| match mode {
             Self::Read => 0,
             Self::Upgradeable => 1,
-            Self::All | Self::Write | Self::Permits(_) | Self::Scope(_) => 2,
+            Self::All | Self::Write | Self::Permits { .. } | Self::Scope(_) => 2,
         };
         size(other) > size(self)
     }
@@ -160,8 +171,10 @@ impl Kind {
             Self::Mutex | Self::Once => count <= 1,
             Self::ReadWrite => count <= 1 || (of(Mode::Write) == 0 && of(Mode::Upgradeable) <= 1),
             Self::Permits(all) => {
-                let taken = modes.map(|mode| if let Mode::Permits(some) = mode { some } else { all });
-                taken.sum::<u32>() <= all
+                let mut shares = modes
+                    .map(|mode| if let Mode::Permits { take, of } = mode { (take, of) } else { (all, all) });
+                let taken: u32 = shares.clone().map(|(take, _)| take).sum();
+                shares.all(|(_, limit)| taken <= limit)
             }
             Self::Reentrant => modes.clone().all(|mode| modes.clone().next() == Some(mode)),
         }
@@ -294,11 +307,20 @@ mod tests {
 
     #[test]
     fn permits_add_up() {
-        let some = |lease_id, permits| granted(lease_id, Mode::Permits(permits), lease_id.into());
-        let busy = |permits| Step::Busy { mode: Mode::Permits(permits) };
+        let some = |lease_id, take| granted(lease_id, Mode::Permits { take, of: 3 }, lease_id.into());
+        let busy = |take| Step::Busy { mode: Mode::Permits { take, of: 3 } };
         assert!(accepts(Kind::Permits(3), &[some(1, 2), busy(2), some(2, 1), busy(1)]));
         assert!(!accepts(Kind::Permits(3), &[some(1, 2), some(2, 2)]));
         assert!(!accepts(Kind::Permits(3), &[some(1, 2), busy(1)]));
+    }
+
+    #[test]
+    fn the_lowest_limit_of_the_holders_applies() {
+        let under = |lease_id, of| granted(lease_id, Mode::Permits { take: 1, of }, lease_id.into());
+        let ended = Step::Ended { lease_id: 1 };
+        assert!(accepts(Kind::Permits(3), &[under(1, 2), under(2, 3), ended, under(3, 3), under(4, 3)]));
+        assert!(!accepts(Kind::Permits(3), &[under(1, 2), under(2, 3), under(3, 3)]));
+        assert!(!accepts(Kind::Permits(3), &[under(1, 3), under(2, 3), under(3, 2)]));
     }
 
     #[test]

@@ -164,7 +164,7 @@ fn mutate(
             let Step::Granted { mode, .. } = &mut next[at].step else { return None };
             *mode = match (kind, *mode) {
                 (Kind::ReadWrite, Mode::Read | Mode::Upgradeable) => Mode::Write,
-                (Kind::Permits(all), Mode::Permits(some)) if some < all => Mode::Permits(all),
+                (Kind::Permits(_), Mode::Permits { take, of }) if take < of => Mode::Permits { take: of, of },
                 (Kind::Reentrant, Mode::Scope(scope)) => Mode::Scope(scope + 7),
                 _ => return None,
             };
@@ -240,7 +240,7 @@ fn invalid_mutations(operations: &[Operation], kind: Kind) -> Vec<(Mutation, Vec
                 let mode = match kind {
                     Kind::Mutex | Kind::Once => Mode::All,
                     Kind::ReadWrite => Mode::Write,
-                    Kind::Permits(all) => Mode::Permits(all),
+                    Kind::Permits(all) => Mode::Permits { take: all, of: all },
                     Kind::Reentrant => Mode::Scope(99),
                 };
                 if all.iter().any(|other| again(&other)) {

@@ -8,6 +8,7 @@
 
 mod adapters;
 mod bank;
+mod changing_limits;
 mod combined;
 mod contention;
 mod direct_calls;

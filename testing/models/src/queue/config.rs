@@ -73,7 +73,7 @@ pub struct QueueModel {
     /// The clients' queue policies.
     pub policies: &'static [QueuePolicy],
     /// The clients' lock modes.
-    pub lock_modes: &'static [LockMode],
+    pub lock_modes: Vec<LockMode>,
     /// The active mutant, if any.
     pub mutant: Option<Mutant>,
 }
@@ -92,7 +92,7 @@ impl QueueModel {
             horizon: 5000,
             faults: FaultBudget { deaths: 1, short_steps: 2, ..NO_FAULTS },
             policies: &[QueuePolicy::Fifo],
-            lock_modes: &[LockMode::EXCLUSIVE],
+            lock_modes: vec![LockMode::EXCLUSIVE],
             mutant,
         }
     }
@@ -113,7 +113,15 @@ impl QueueModel {
     /// Returns the large configuration with two of the clients as readers.
     #[must_use]
     pub fn with_readers() -> Self {
-        let lock_modes = &[LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::SHARED, LockMode::EXCLUSIVE];
+        let lock_modes = vec![LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::SHARED, LockMode::EXCLUSIVE];
+        Self { lock_modes, ..Self::large(None) }
+    }
+
+    /// Returns the large configuration on a semaphore for which the clients have different limits.
+    #[must_use]
+    pub fn with_mixed_limits() -> Self {
+        let shares = [(1, 2), (1, 4), (1, 4), (2, 4)];
+        let lock_modes = shares.into_iter().flat_map(|(take, of)| LockMode::permits(take, of)).collect();
         Self { lock_modes, ..Self::large(None) }
     }
 

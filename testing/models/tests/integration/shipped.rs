@@ -3,7 +3,7 @@
 
 use clap::Parser;
 use leasehold_models::cohort::CohortModel;
-use leasehold_models::queue::QueueModel;
+use leasehold_models::queue::{MIXED_LIMITS, QueueModel};
 use leasehold_models::quorum::Quorum;
 use leasehold_models::search::Budget;
 use leasehold_models::table::{Mutant, Table};
@@ -22,6 +22,16 @@ fn budget() -> Budget {
 #[test]
 fn the_line_of_a_fair_queue_is_sound() {
     assert!(budget().walk("queue", "four clients, at random", QueueModel::large(None), &[]));
+}
+
+#[test]
+fn a_semaphore_with_mixed_limits_is_sound() {
+    assert!(budget().walk(
+        "queue",
+        "mixed limits, at random",
+        QueueModel::with_mixed_limits(),
+        &[MIXED_LIMITS]
+    ));
 }
 
 #[test]

@@ -41,7 +41,7 @@ pub(crate) struct LeadArgs {
     /// Run a /bin/sh command line instead of -- COMMAND
     #[arg(short = 'c', value_name = "SHELL LINE", conflicts_with = "command")]
     pub(crate) shell: Option<OsString>,
-    /// Run N copies instead of one; all hosts must use the same N
+    /// Run N copies instead of one; while N differs between hosts, the lowest applies
     #[arg(long, value_name = "N", value_parser = parse_slots)]
     pub(crate) slots: Option<NonZeroU32>,
     /// Lease lifetime, and failover delay after a host crash [default: 30s]

@@ -1,10 +1,12 @@
 //! Resolves the lock mode of a `run` (exclusive, shared or semaphore slot) and its `--also` locks.
 
+use std::cmp::Reverse;
 use std::ffi::OsString;
 use std::num::NonZeroU32;
 use std::str::FromStr;
 
 use clap::Args;
+use leasehold::backend::{Verdict, admit};
 use leasehold::config::{Config, LockSettings, Origin, Setting};
 use leasehold::{Code, ConfigError, Entry, LockMode, LockName, Snapshot, jobs};
 
@@ -26,7 +28,7 @@ pub(crate) struct LockModeArgs {
     /// Take a shared (read) lock instead of an exclusive one
     #[arg(long, help_heading = "Lock mode", hide_short_help = true)]
     pub(crate) shared: bool,
-    /// Allow up to N holders at once; all must use the same N
+    /// Allow up to N holders at once; while N differs between runs, the lowest applies
     #[arg(long, help_heading = "Lock mode", value_name = "N", value_parser = parse_slots, hide_short_help = true)]
     pub(crate) slots: Option<NonZeroU32>,
     /// Let runs for up to N periods overlap; each starts at most once, without a standby or retries
@@ -122,27 +124,43 @@ pub(crate) fn check(
 
 /// Returns whether a request in this mode would be granted now, judging by the snapshot.
 pub(crate) fn fits(mode: LockMode, snapshot: &Snapshot) -> bool {
-    has_room(mode, snapshot) && snapshot.closed.is_none() && snapshot.waiters.is_empty()
+    has_room(mode, &snapshot.holders) && snapshot.closed.is_none() && snapshot.waiters.is_empty()
 }
 
 /// Returns the leases that must end to make room for this mode.
 pub(crate) fn conflicting_holders(mode: LockMode, snapshot: &Snapshot) -> Vec<&Entry> {
-    if has_room(mode, snapshot) {
+    if has_room(mode, &snapshot.holders) {
         return Vec::new();
     }
-    let all = snapshot.holders.iter().filter(|holder| holder.lock_mode.excludes(mode));
-    let all: Vec<_> = all.collect();
-    // A full semaphore needs only its oldest slot freed. Compare tokens, because some stores have imprecise
-    // ages.
-    let first = || snapshot.holders.iter().min_by_key(|holder| holder.token).into_iter().collect();
-    if all.is_empty() { first() } else { all }
+    let (mut ending, mut staying): (Vec<_>, Vec<_>) =
+        snapshot.holders.iter().partition(|holder| holder.lock_mode.excludes(mode));
+    // A full semaphore frees its oldest slots: one, or more under a lower limit. Compare tokens, because some stores
+    // have imprecise ages.
+    staying.sort_by_key(|holder| Reverse(holder.token));
+    while !has_room(mode, staying.iter().copied()) {
+        ending.extend(staying.pop());
+    }
+    ending
 }
 
-fn has_room(mode: LockMode, snapshot: &Snapshot) -> bool {
-    let held = snapshot.holders.iter().filter(|holder| !holder.has_expired()).map(|holder| holder.lock_mode);
-    let taken: u64 = held.clone().map(|held| u64::from(held.take())).sum();
-    let max = held.map(LockMode::of).fold(mode.of(), u32::min);
-    taken + u64::from(mode.take()) <= u64::from(max)
+fn has_room<'a>(mode: LockMode, holders: impl IntoIterator<Item = &'a Entry>) -> bool {
+    let live = holders.into_iter().filter(|holder| !holder.has_expired());
+    let held: Vec<_> = live.map(|holder| holder.lock_mode).collect();
+    admit(&held, mode) == Verdict::Admit
+}
+
+/// Returns whether a run that asks for `wanted` may use an outer lease that is `held`. It needs the same mode, but its
+/// limit may have been raised since the outer lease began.
+pub(crate) fn can_nest(held: LockMode, wanted: LockMode) -> bool {
+    held == wanted || (held.limit().is_some() && held.covers(wanted))
+}
+
+/// Parses a lock mode from its displayed form, in which an outer run reports it.
+pub(crate) fn parse_mode(text: &str) -> Option<LockMode> {
+    match text.split_once(" of ") {
+        Some((take, of)) => LockMode::permits(take.parse().ok()?, of.parse().ok()?).ok(),
+        None => [LockMode::EXCLUSIVE, LockMode::SHARED].into_iter().find(|mode| mode.to_string() == text),
+    }
 }
 
 fn exit_code_for(origin: &Origin) -> u8 {

@@ -8,6 +8,7 @@ const KEYS: &[&str] = &[
     "holders",
     "kind",
     "last_ok",
+    "limit",
     "name",
     "once",
     "reserved",

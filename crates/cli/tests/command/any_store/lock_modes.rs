@@ -36,19 +36,38 @@ fn readers_share_and_a_writer_excludes() {
 }
 
 #[test]
-fn slots_limit_holders_and_must_agree() {
+fn slots_limit_holders_to_the_lowest_number() {
     let env = Fixture::any_store();
     let first = env.hold(&["--slots", "2"], UNTIL_DONE);
     let _second = env.hold(&["--slots", "2"], "sleep 600");
     assert_eq!(try_run(&env, &["--slots", "2"]), 75);
     assert_eq!(try_run(&env, &[]), 75, "slot holders block an exclusive run");
-    let output = env.run(&["run", "demo", "--slots", "5", "--", "touch", "ran"]);
-    assert_eq!(output.exit_code(), 78, "{output:?}");
-    assert!(output.stderr.starts_with("error[LH0132]"), "{output:?}");
+    assert_eq!(try_run(&env, &["--slots", "5"]), 75, "the holders allow only two");
     assert!(!env.path("ran").exists());
     env.write("done", "");
     assert_eq!(first.wait().exit_code(), 0);
     assert_eq!(try_run(&env, &["--slots", "2"]), 0, "a slot is free again");
+    assert_eq!(try_run(&env, &["--slots", "5"]), 0);
+    assert_eq!(try_run(&env, &["--slots", "1"]), 75, "it would not be alone");
+}
+
+#[test]
+fn status_shows_the_limit_in_force() {
+    let env = Fixture::any_store();
+    let limit_row = || {
+        let text = env.run(&["status", "demo"]).stdout;
+        let row = text.lines().find_map(|line| line.trim().strip_prefix("limit "));
+        row.unwrap_or_else(|| panic!("{text}")).trim().to_owned()
+    };
+    let old = env.hold(&["--slots", "2"], UNTIL_DONE);
+    let _new = env.hold(&["--slots", "8"], "sleep 600");
+    assert_eq!(env.status("demo")["limit"], 2);
+    let row = limit_row();
+    assert!(row.starts_with("2 · 2 taken · set by ") && row.ends_with("others allow up to 8"), "{row}");
+    env.write("done", "");
+    assert_eq!(old.wait().exit_code(), 0);
+    assert_eq!(env.status("demo")["limit"], 8);
+    assert_eq!(limit_row(), "8 · 1 taken");
 }
 
 #[test]
@@ -102,7 +121,9 @@ fn nested_run_needs_the_same_mode() {
         ("--slots 2", "--slots 2", 0),
         ("", "--shared", 75),
         ("--shared", "", 75),
-        ("--slots 2", "--slots 3", 75),
+        ("--slots 2", "--slots 3", 0),
+        ("--slots 3", "--slots 2", 75),
+        ("--slots 2", "--shared", 75),
     ] {
         let script = format!(
             "\"$LH\" run demo {outer} -- sh -c 'echo $LEASE_TOKEN; \"$LH\" run demo {inner} -w forever -- sh -c \"echo \\$LEASE_TOKEN\"'"

@@ -54,3 +54,15 @@ fn replaces_the_oldest_slot_holder() {
     wait::until("the oldest holder exits", || !old.is_running());
     assert!(newer.is_running());
 }
+
+#[test]
+#[cfg_attr(xtask, without(kubernetes))]
+fn a_lower_limit_replaces_as_many_slot_holders_as_it_must() {
+    let env = Fixture::any_store();
+    let mut holders = [(); 3].map(|()| env.hold(&["--slots", "3", "--ttl", "9s"], "sleep 600"));
+    let args = ["run", "demo", "--slots", "2", "--busy", "replace", "--wait", "50s", "--", "true"];
+    let output = env.run(&args);
+    assert_eq!(output.exit_code(), 0, "{output:?}");
+    wait::until("the two oldest holders exit", || !holders[0].is_running() && !holders[1].is_running());
+    assert!(holders[2].is_running());
+}

@@ -141,6 +141,7 @@ fn step(rng: &mut fastrand::Rng, capabilities: &Capabilities, max_ticks: u32) ->
 
 /// Returns the lock modes that random claims choose from.
 fn lock_modes() -> crate::Check<Vec<LockMode>> {
+    // The limits differ, so that claims with a lower and a higher one meet on a name.
     let permits = [LockMode::permits(1, 3)?, LockMode::permits(2, 3)?, LockMode::permits(1, 2)?];
     let kinds = [LockMode::EXCLUSIVE, LockMode::EXCLUSIVE, LockMode::SHARED, LockMode::UPGRADEABLE];
     Ok(kinds.into_iter().chain(permits).collect())

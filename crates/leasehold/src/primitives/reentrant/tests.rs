@@ -15,6 +15,7 @@ fn stronger_mode_covers_weaker_but_not_the_reverse() {
         let me = client.scope("me");
         let two = LockMode::permits(2, 5).unwrap();
         let one = LockMode::permits(1, 5).unwrap();
+        let one_of_eight = LockMode::permits(1, 8).unwrap();
         let fits = [
             (LockMode::EXCLUSIVE, LockMode::SHARED),
             (LockMode::EXCLUSIVE, LockMode::UPGRADEABLE),
@@ -23,6 +24,7 @@ fn stronger_mode_covers_weaker_but_not_the_reverse() {
             (LockMode::SHARED, LockMode::SHARED),
             (two, one),
             (two, two),
+            (one, one_of_eight),
         ];
         for (held, wanted) in fits {
             let first = take(&me, "x", held).await.unwrap();
@@ -43,6 +45,8 @@ fn stronger_mode_covers_weaker_but_not_the_reverse() {
             (LockMode::SHARED, LockMode::UPGRADEABLE, "write lock"),
             (LockMode::UPGRADEABLE, LockMode::EXCLUSIVE, "upgrade the lease"),
             (one, two, "in full"),
+            (one_of_eight, one, "lower limit"),
+            (one, LockMode::SHARED, "in full"),
             (one, LockMode::EXCLUSIVE, "in full"),
         ];
         for (held, wanted, help) in grows {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use leasehold::config::DEFAULT_TTL;
 use leasehold::sim::Sim;
-use leasehold::{Code, Error, Leasehold, Lock};
+use leasehold::{Error, Leasehold, Lock};
 
 use crate::support::simulated::{poll_and_drop, settle};
 use crate::support::{is_free, ms, secs};
@@ -49,9 +49,60 @@ async fn invalid_permit_counts_are_rejected() {
     ] {
         assert!(wrong(lock).await.help.is_some());
     }
-    let _five = client.semaphore("x", 5).acquire().await.unwrap();
-    let error = wrong(client.semaphore("x", 3)).await;
-    assert_eq!(error.code, Code::DISAGREES);
+}
+
+#[tokio::test]
+async fn a_raised_limit_applies_once_the_lower_one_has_left() {
+    let sim = Sim::new();
+    let client = sim.client();
+    let limit = async || client.inspect("x").await.unwrap().limit();
+    assert_eq!(limit().await, None);
+    let old = client.semaphore("x", 1).acquire().await.unwrap();
+    let waiters = [(); 4].map(|()| {
+        let lock = client.semaphore("x", 4);
+        tokio::spawn(async move { lock.acquire().await })
+    });
+    sim.advance(secs(5)).await;
+    assert!(waiters.iter().all(|waiter| !waiter.is_finished()));
+    assert_eq!(limit().await, Some(1));
+
+    old.release().await.unwrap();
+    let mut leases = Vec::new();
+    for waiter in waiters {
+        leases.push(sim.until(waiter).await.unwrap().unwrap());
+    }
+    assert_eq!(limit().await, Some(4));
+    assert!(client.semaphore("x", 8).try_acquire().await.unwrap().is_none());
+    drop(leases);
+}
+
+#[tokio::test]
+async fn a_lowered_limit_is_not_starved_by_callers_with_the_old_one() {
+    let sim = Sim::new();
+    let client = sim.client();
+    let stop = Arc::new(AtomicBool::new(false));
+    let callers = [(); 12].map(|()| {
+        let lock = client.semaphore("x", 8);
+        let stop = stop.clone();
+        let sim = sim.clone();
+        tokio::spawn(async move {
+            while !stop.load(Ordering::SeqCst) {
+                lock.run(async |_| sim.sleep(ms(50)).await).await.unwrap();
+            }
+        })
+    });
+    sim.advance(ms(120)).await;
+    let lease = sim.until(client.semaphore("x", 2).acquire_within(secs(3))).await.unwrap();
+    for _ in 0..5 {
+        let holders = client.inspect("x").await.unwrap().holders;
+        assert!(holders.len() <= 2, "{holders:?}");
+        sim.advance(ms(40)).await;
+    }
+    lease.release().await.unwrap();
+    stop.store(true, Ordering::SeqCst);
+    for caller in callers {
+        sim.until(caller).await.unwrap();
+    }
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ pub(crate) mod fresh;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use leasehold_core::store_support::{claim_status, mode_conflict};
+use leasehold_core::store_support::claim_status;
 use leasehold_core::{
     BootTime, Claim, ClaimKind, ClaimStatus, Grant, LockDelay, Op, QueuePolicy, Rejection,
     Result as StoreResult, SHORT_GRANT, State, StoreErrorKind, Verdict, WAITER_TTL, admit, fault,
@@ -192,16 +192,7 @@ async fn evaluate(
             None if view.has_tombstone => return Ok(Ok(claim_status(claim.id, State::Spent))),
             None => (view.entries.len(), None),
         };
-        let modes = view.modes(ahead);
-        if let Some(rejection) = mode_conflict(&modes, claim.lock_mode) {
-            if position.is_some() {
-                // The conflicting claim arrived just before this one. A rejected claim must not stay in
-                // the queue.
-                withdraw(cx, request).await?;
-            }
-            return Ok(Err(rejection));
-        }
-        let admitted = admit(&modes, claim.lock_mode) == Verdict::Admit && view.no_cooldown();
+        let admitted = admit(&view.modes(ahead), claim.lock_mode) == Verdict::Admit && view.no_cooldown();
         if admitted && is_try && position.is_none() && try_guard.is_none() {
             let mutex = cx.tries.mutex(&claim.name);
             try_guard = mutex.clone().try_lock_owned().ok();
@@ -483,13 +474,6 @@ async fn repeat_grant(
     };
     let grant = Grant { token, tokens: 1, ttl };
     Ok(claim_status(claim.id, State::Granted(grant)))
-}
-
-/// Removes the queue entry of a rejected claim. It has its own lease, because an exclusive claim fits any queue.
-async fn withdraw(cx: &Context, request: &ClaimRequest<'_>) -> Result<()> {
-    cx.conn.revoke(request.own.waiter_lease).await?;
-    cx.claims.forget(request.claim.id);
-    Ok(())
 }
 
 /// The result of one step of a claim.

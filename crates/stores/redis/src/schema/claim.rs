@@ -85,10 +85,9 @@ impl ClaimReply {
             "L" => return Ok(Err(Rejection::Late)),
             "N" => return Ok(Err(Rejection::NoTokenLeft)),
             "U" => return Ok(Err(Rejection::Outdated)),
-            "D" | "C" | "K" | "O" => {
+            "C" | "K" | "O" => {
                 let share = owner::lock_mode(reply.unsigned()?, reply.unsigned()?).unwrap_or(claim.lock_mode);
                 return Ok(Err(match tag.as_str() {
-                    "D" => Rejection::Disagrees { theirs: share },
                     "K" => Rejection::OtherKind { held: share },
                     "O" => Rejection::OtherShare { stands: share },
                     _ => Rejection::CannotGrow { held: share },

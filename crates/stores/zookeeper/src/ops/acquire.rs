@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{Either, TryFutureExt as _, join};
-use leasehold_core::store_support::{claim_status, mode_conflict};
+use leasehold_core::store_support::claim_status;
 use leasehold_core::{
     BootTime, Claim, ClaimId, ClaimKind, ClaimStatus, Grant, LockName, QueuePolicy, Rejection, State,
     StoreErrorKind, TOMBSTONE_TTL, Verdict, admit, fault,
@@ -238,7 +238,7 @@ async fn enqueue(
     }
     let node = Node { path, token: token_from_zxid(stat.czxid)? };
     if let Some(next) = blocked_by(cx, session, claim, &view, ahead).await? {
-        if claim.queue_policy == QueuePolicy::Now || matches!(next, Step::Rejected(_)) {
+        if claim.queue_policy == QueuePolicy::Now {
             session.delete(&node.path).await?;
             cx.claims.insert(claim.id, without_node(cx, claim)?);
             return Ok(next);
@@ -433,10 +433,6 @@ async fn blocked_by(
     view: &QueueView,
     ahead: usize,
 ) -> Result<Option<Step>> {
-    let modes = view.modes(ahead);
-    if let Some(rejection) = mode_conflict(&modes, claim.lock_mode) {
-        return Ok(Some(Step::Rejected(rejection)));
-    }
     if ahead >= MAX_QUEUE_LENGTH {
         return Err(Failure::new(
             StoreErrorKind::Full,
@@ -445,7 +441,8 @@ async fn blocked_by(
         .help("reduce the number of waiters: a longer queue would exceed the server's response size limit"));
     }
     let waiting = State::Waiting { ahead: u32::try_from(ahead).ok(), retry_after: None };
-    let (state, blocker) = match (active_cooldown(cx, session, view).await?, admit(&modes, claim.lock_mode)) {
+    let verdict = admit(&view.modes(ahead), claim.lock_mode);
+    let (state, blocker) = match (active_cooldown(cx, session, view).await?, verdict) {
         (Some((cooldown, _)), _) => (State::Closed(cooldown), None),
         (None, Verdict::Admit) => return Ok(None),
         (None, Verdict::Behind(at)) => (waiting, Some(view.entries[at].node.clone())),

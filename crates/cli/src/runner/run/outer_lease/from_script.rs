@@ -29,7 +29,7 @@ use crate::process::guard::OnDeath;
 use crate::process::job_control::TransferContext;
 use crate::process::supervisor::StopReason;
 use crate::runner::args::Nested;
-use crate::runner::plan::Plan;
+use crate::runner::plan::{Plan, lock_mode};
 use crate::runner::run::errors::lost_failure;
 use crate::runner::run::{CommandResult, Run};
 use crate::runner::script_lease::exports::Exported;
@@ -239,7 +239,7 @@ fn conflict(plan: &Plan, held: &LockName, entry: &Entry) -> Option<String> {
     if let Some(other) = plan.names().find(|name| *name != held) {
         return Some(format!("this run also needs {other}, and both must be acquired together"));
     }
-    (entry.lock_mode != plan.mode)
+    (!lock_mode::can_nest(entry.lock_mode, plan.mode))
         .then(|| format!("its lock mode is {}, but this run requests {}", entry.lock_mode, plan.mode))
 }
 

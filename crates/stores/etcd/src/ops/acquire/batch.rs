@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::store_support::{check_distinct_names, claim_status, mode_conflict};
+use leasehold_core::store_support::{check_distinct_names, claim_status};
 use leasehold_core::{
     BatchResult, Claim, Grant, Op, Rejection, Result as StoreResult, State, StoreErrorKind, Verdict, admit,
     fault,
@@ -114,14 +114,10 @@ async fn plan_claim(
         None if view.has_tombstone => return Ok(Ok(Err(State::Spent))),
         None => (view.entries.len(), Plan::Free),
     };
-    let modes = view.modes(ahead);
-    if let Some(rejection) = mode_conflict(&modes, claim.lock_mode) {
-        return Ok(Err(rejection));
-    }
     if let Some(cooldown) = active_cooldown(&cx.conn, view).await? {
         return Ok(Ok(Err(State::Closed(cooldown))));
     }
-    if admit(&modes, claim.lock_mode) != Verdict::Admit {
+    if admit(&view.modes(ahead), claim.lock_mode) != Verdict::Admit {
         let ahead = u32::try_from(ahead).ok();
         return Ok(Ok(Err(State::Waiting { ahead, retry_after: None })));
     }

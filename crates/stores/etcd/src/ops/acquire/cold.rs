@@ -1,7 +1,6 @@
 //! The first claim of a client, if it needs a lease of its own, as for `leasehold run`. Its leases are granted while the
 //! queue is read, so a free lock takes two round trips instead of three. A busy lock costs the writes for those leases.
 
-use leasehold_core::store_support::mode_conflict;
 use leasehold_core::{TOMBSTONE_TTL, Verdict, admit};
 
 use crate::error::Result;
@@ -25,9 +24,7 @@ pub(super) async fn read_and_acquire(cx: &Context, request: &ClaimRequest<'_>) -
     let (None, Ok(Some(lease))) = (view.find_claim(own, claim.id)?, lease) else {
         return Ok(Step::Retry(Some(view)));
     };
-    let modes = view.modes(view.entries.len());
-    let fits =
-        mode_conflict(&modes, claim.lock_mode).is_none() && admit(&modes, claim.lock_mode) == Verdict::Admit;
+    let fits = admit(&view.modes(view.entries.len()), claim.lock_mode) == Verdict::Admit;
     if fits && view.no_cooldown() && !view.has_tombstone {
         // The release needs a lease for its tombstone too.
         let (step, _) =

@@ -40,9 +40,7 @@ local function decide_for_holder(claim, holder_at)
   end
   -- A delayed earlier request must not downgrade a holder that has since upgraded.
   if claim.conversion < conversion then return {'U'} end
-  if claim.of ~= of then
-    return {(claim.of ~= EXCLUSIVE and of ~= EXCLUSIVE) and 'D' or 'K', take, of}
-  end
+  if claim.of ~= of then return {'K', take, of} end
   if claim.take > take then
     if not excludes_own_kind(holders[holder_at]) then return {'C', take, of} end
     local taken, limit, count = others_of(holder_at)
@@ -85,14 +83,6 @@ local function decide(claim)
   end
   if waiter_at and (take_of(waiters[waiter_at]) ~= claim.take or limit_of(waiters[waiter_at]) ~= claim.of) then
     return {'O', take_of(waiters[waiter_at]), limit_of(waiters[waiter_at])}
-  end
-  if claim.of ~= EXCLUSIVE then
-    for _, list in ipairs({holders, waiters}) do
-      for _, entry in ipairs(list) do
-        local of = limit_of(entry)
-        if of ~= claim.of and of ~= EXCLUSIVE then return {'D', take_of(entry), of} end
-      end
-    end
   end
   if cooldown then return {'cooldown', waiter_at} end
   local taken, limit, count = ahead_of(waiter_at, claim.policy)
