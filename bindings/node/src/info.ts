@@ -23,6 +23,8 @@ export interface Snapshot {
   readonly waiters: readonly Holder[];
   /** The time until the lock's cooldown ends, in milliseconds, if it has one. */
   readonly cooldown: number | undefined;
+  /** The limit in force, if it is a semaphore: the lowest among its holders and waiters. */
+  readonly limit: number | undefined;
 }
 
 /** @internal */
@@ -41,5 +43,10 @@ export function readHolder(reply: Reply): Holder {
 
 /** @internal */
 export function readSnapshot(reply: Reply): Snapshot {
-  return { holders: reply.list(readHolder), waiters: reply.list(readHolder), cooldown: reply.duration() };
+  return {
+    holders: reply.list(readHolder),
+    waiters: reply.list(readHolder),
+    cooldown: reply.duration(),
+    limit: reply.number() || undefined,
+  };
 }

@@ -128,6 +128,20 @@ test("a semaphore admits as many as its permits", async (t) => {
   await semaphore.run({ wait: 0 }, () => permits.pop().release());
 });
 
+test("a semaphore's limit can change", async (t) => {
+  const client = clientOf(t);
+  assert.equal((await client.inspect("x")).limit, undefined);
+  const old = await client.semaphore("x", 2).acquire();
+  const raised = client.semaphore("x", 3);
+  const permits = [await raised.acquire()];
+  await assert.rejects(raised.acquire({ wait: 0 }), BusyError);
+  assert.equal((await client.inspect("x")).limit, 2);
+  await old.release();
+  permits.push(await raised.acquire(), await raised.acquire());
+  assert.equal((await client.inspect("x")).limit, 3);
+  await Promise.all(permits.map((permit) => permit.release()));
+});
+
 test("several locks are taken all or none", async (t) => {
   const client = clientOf(t);
   await client.lock("b").run(() => assert.rejects(client.lock(["a", "b"]).acquire({ wait: 0 }), BusyError));

@@ -138,9 +138,10 @@ impl ToPython for Snapshot {
             let entries: PyResult<Vec<_>> = entries.into_iter().map(|entry| entry.to_python(py)).collect();
             pyo3::types::PyTuple::new(py, entries?)?.into_py_any(py)
         };
+        let limit = self.limit();
         let holders = entries(self.holders)?;
         let waiters = entries(self.waiters)?;
-        info(py, "Snapshot", (self.name.as_str(), holders, waiters, self.closed.to_python(py)?))
+        info(py, "Snapshot", (self.name.as_str(), holders, waiters, self.closed.to_python(py)?, limit))
     }
 }
 

@@ -167,6 +167,18 @@ def test_a_semaphore_has_its_permits(client):
     assert is_free(client, "smtp")
 
 
+def test_a_semaphores_limit_can_change(client):
+    assert client.inspect("smtp").limit is None
+    old = client.semaphore("smtp", 2).acquire()
+    raised = client.semaphore("smtp", 3)
+    with raised:
+        assert raised.try_acquire() is None
+        assert client.inspect("smtp").limit == 2
+        old.release()
+        with raised, raised:
+            assert client.inspect("smtp").limit == 3
+
+
 def test_a_multi_lock_takes_all_or_none(client, other):
     with client.lock_all("b", "a", "b") as both:
         assert both.check() == {name: client.inspect(name).holders[0].token for name in "ab"}

@@ -3,17 +3,21 @@ package io.leasehold;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
+import java.util.OptionalInt;
 
 /** The state of a lock at one moment. */
 public final class Snapshot {
     private final List<Holder> holders;
     private final List<Holder> waiters;
     private final Duration cooldown;
+    private final OptionalInt limit;
 
     Snapshot(Reply reply) {
         holders = reply.list(Holder::new);
         waiters = reply.list(Holder::new);
         cooldown = reply.duration();
+        int permits = Math.toIntExact(reply.number());
+        limit = permits == 0 ? OptionalInt.empty() : OptionalInt.of(permits);
     }
 
     /** {@return the holders} */
@@ -31,8 +35,14 @@ public final class Snapshot {
         return Optional.ofNullable(cooldown);
     }
 
+    /** {@return the limit in force, if it is a semaphore} That is the lowest among its holders and waiters. */
+    public OptionalInt limit() {
+        return limit;
+    }
+
     @Override
     public String toString() {
-        return "Snapshot[holders=" + holders + ", waiters=" + waiters + ", cooldown=" + cooldown + "]";
+        return "Snapshot[holders=" + holders + ", waiters=" + waiters + ", cooldown=" + cooldown + ", limit=" + limit
+                + "]";
     }
 }

@@ -93,6 +93,20 @@ class LeaseLockTest extends WithClients {
     }
 
     @Test
+    void aSemaphoresLimitCanChange() throws Exception {
+        assertThat(client.inspect("smtp").limit()).isEmpty();
+        Lease old = client.semaphore("smtp", 2).acquire();
+        LeaseLock raised = client.semaphore("smtp", 3);
+        assertThat(raised.tryAcquire()).isPresent();
+        assertThat(raised.tryAcquire()).isEmpty();
+        assertThat(client.inspect("smtp").limit()).hasValue(2);
+        old.release();
+        assertThat(raised.tryAcquire()).isPresent();
+        assertThat(raised.tryAcquire()).isPresent();
+        assertThat(client.inspect("smtp").limit()).hasValue(3);
+    }
+
+    @Test
     void takesAllLocksOrNone() throws Exception {
         try (Lease both = client.lockAll("b", "a", "b").acquire()) {
             assertThat(both.tokens().keySet()).containsExactly("a", "b");

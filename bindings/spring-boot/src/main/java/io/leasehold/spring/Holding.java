@@ -4,10 +4,13 @@ import io.leasehold.Lease;
 import java.util.Optional;
 import java.util.Set;
 
-/** A lease that an annotation has acquired, and how it holds its names. A lock that has failed open has no lease. */
-record Holding(Optional<Lease> lease, Access access) {
+/**
+ * A lease that an annotation has acquired, and how it holds its names. A lock that has failed open has no lease. The
+ * limit is a semaphore's, or 0.
+ */
+record Holding(Optional<Lease> lease, Access access, int limit) {
     Holding(Lease lease, Access access) {
-        this(Optional.of(lease), access);
+        this(Optional.of(lease), access, 0);
     }
 
     /** Returns the names that are held, which are none without a lease. */

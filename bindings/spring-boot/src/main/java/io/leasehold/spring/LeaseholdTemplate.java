@@ -135,7 +135,7 @@ public final class LeaseholdTemplate {
         Assert.notNull(work, "work must not be null");
         String title = TITLE + Mistakes.callerPlace();
         Set<String> names = new LinkedHashSet<>(SpringLocks.namesForDatabase(lock));
-        LockUse use = new LockUse(title, Access.EXCLUSIVE, LockedMethod.Busy.THROW, false, Optional.of(db), false);
+        LockUse use = new LockUse(title, Access.EXCLUSIVE, 0, LockedMethod.Busy.THROW, false, Optional.of(db), false);
         LockRequest request = new LockRequest(use, names, lock, wait);
         MethodInterceptor advice = invocation -> new LockedCall(request, invocation).runOnThisThread();
         return this.<T, E>execute(title, advice, () -> work.run(CurrentLease.get()));

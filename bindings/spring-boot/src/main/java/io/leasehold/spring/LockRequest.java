@@ -72,7 +72,7 @@ final class LockRequest {
         if (lease.isEmpty()) {
             entered.unlock();
         }
-        return new Holding(lease, use.access());
+        return new Holding(lease, use.access(), use.limit());
     }
 
     /** Returns the reentrant lock that {@link #enter} enters. */
@@ -83,7 +83,7 @@ final class LockRequest {
     /** Reads the result of an acquire, which is a {@link Lease} or a {@link Held}. */
     Holding holding(AutoCloseable granted) {
         Optional<Lease> lease = granted instanceof Held held ? held.lease() : Optional.of((Lease) granted);
-        return new Holding(lease, use.access());
+        return new Holding(lease, use.access(), use.limit());
     }
 
     /** Returns whether the core has a reentrant form of this lock. */
@@ -155,7 +155,7 @@ final class LockRequest {
     }
 
     private boolean isCoveredBy(Holding held) {
-        return held.access().covers(use.access()) && held.names().equals(names);
+        return held.access().covers(use.access()) && held.limit() <= use.limit() && held.names().equals(names);
     }
 
     private Optional<Holding> heldByAnnotation() {

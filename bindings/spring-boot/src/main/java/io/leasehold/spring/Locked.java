@@ -45,9 +45,9 @@ import java.lang.annotation.Target;
  * <h2>Nested calls</h2>
  *
  * <p>A locked method may call another on the same thread. The inner call shares the lease if it has the same names and
- * the same kind of lock, or if it reads while the outer call writes. Any other overlap throws
- * {@link IllegalStateException}. So does any overlap with an inner method that returns a {@code Mono}, a {@code Flux}
- * or a future, because its work could outlast the caller's lock.
+ * the same kind of lock, with no lower {@link #permits}, or if it reads while the outer call writes. Any other overlap
+ * throws {@link IllegalStateException}. So does any overlap with an inner method that returns a {@code Mono}, a
+ * {@code Flux} or a future, because its work could outlast the caller's lock.
  *
  * <h2>Startup failures</h2>
  *
@@ -85,7 +85,7 @@ public @interface Locked {
     /** {@return whether the call shares the lock with other readers} A plain lock of the same name is the writer. */
     boolean read() default false;
 
-    /** {@return how many calls may run at once, such as <code>5</code>} All users of the name must agree on it. */
+    /** {@return how many calls may run at once, such as <code>5</code>} If callers differ, the lowest applies. */
     String permits() default "";
 
     /**

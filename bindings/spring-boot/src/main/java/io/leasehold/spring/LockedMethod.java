@@ -72,7 +72,7 @@ record LockedMethod(String title, LockForm form, Optional<Duration> waitFor, Opt
     LockRequest request(Object[] arguments, Leasehold client, LeaseholdProperties defaults) {
         Set<String> names = names(arguments);
         LeaseLock lock = form.lock(client, names).ttl(ttl.orElse(defaults.getTtl()));
-        LockUse use = new LockUse(title, form.access(), busy, failsOpen, db, isWithoutDb);
+        LockUse use = new LockUse(title, form.access(), form.permits(), busy, failsOpen, db, isWithoutDb);
         return new LockRequest(use, names, lock, waitFor.orElse(defaults.getWaitFor()));
     }
 

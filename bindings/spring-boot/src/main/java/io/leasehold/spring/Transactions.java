@@ -46,7 +46,7 @@ final class Transactions {
     /** Like {@link #holdUntilEnd}, for a lease that is not reentrant. Later calls find it with {@link #kept}. */
     static void keepUntilEnd(LockUse use, Lease lease) {
         Map<String, Holding> kept = KEPT.get();
-        Holding holding = new Holding(lease, use.access());
+        Holding holding = new Holding(Optional.of(lease), use.access(), use.limit());
         Set<String> names = holding.names();
         holdUntilEnd(lease, () -> {
             names.forEach(kept::remove);

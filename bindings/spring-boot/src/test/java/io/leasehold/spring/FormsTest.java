@@ -37,6 +37,11 @@ class FormsTest extends WithContext {
             return work.call();
         }
 
+        @Locked(value = "'n:1'", permits = "8")
+        Lease oneOfEight(Callable<Lease> work) throws Exception {
+            return work.call();
+        }
+
         @Locked(value = "'n:' + #each", each = "#ids")
         Lease all(Object ids, Callable<Lease> work) throws Exception {
             return work.call();
@@ -140,6 +145,7 @@ class FormsTest extends WithContext {
                     () -> forms.write(() -> same(forms.read(CurrentLease::get))),
                     () -> forms.read(() -> same(forms.read(CurrentLease::get))),
                     () -> forms.permit(() -> same(forms.permit(CurrentLease::get))),
+                    () -> forms.permit(() -> same(forms.oneOfEight(CurrentLease::get))),
                     () -> forms.all(List.of(1, 2), () -> same(forms.all(List.of(2, 1), CurrentLease::get))));
             for (Callable<Lease> call : shared) {
                 assertThat(call.call().isValid()).isFalse();
@@ -147,6 +153,7 @@ class FormsTest extends WithContext {
             List<Callable<Lease>> refused = List.of(
                     () -> forms.read(() -> forms.write(CurrentLease::get)),
                     () -> forms.permit(() -> forms.write(CurrentLease::get)),
+                    () -> forms.oneOfEight(() -> forms.permit(CurrentLease::get)),
                     () -> forms.write(() -> forms.all(List.of(1, 2), CurrentLease::get)),
                     () -> forms.all(List.of(1, 2), () -> forms.write(CurrentLease::get)));
             for (Callable<Lease> call : refused) {
