@@ -86,7 +86,7 @@ codes! {
     SECOND_PATH = 127;
     /// The store's locks have a narrower scope than requested.
     SCOPE = 130;
-    /// Two users of a lock disagree on its settings, such as its number of slots.
+    /// A held lease was asked to become another kind of lock, or to take another limit.
     DISAGREES = 132;
     /// The client was created before a fork.
     FORKED = 140;
