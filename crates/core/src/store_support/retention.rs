@@ -14,6 +14,8 @@ pub const NEWEST_RECORDS: usize = Record::MIN_PER_LOCK as usize;
 pub const MAX_RECORDS_IN_ALL: usize = 100_000;
 /// The number of writes between two calls of [`excess_with_headroom`].
 pub const TRIM_EVERY: usize = 100;
+/// In a store with tables, the most records that one trim reads. It is enough to make up for several that have failed.
+pub const MAX_RECORDS_PER_TRIM: usize = 2 * MAX_RECORDS;
 
 /// Returns the records to remove so that a lock keeps [`MAX_RECORDS`]. `records` are all its records, oldest first.
 /// A record that cannot be read has no kind.
@@ -32,23 +34,20 @@ pub fn excess_with_headroom<T>(records: &[T], kind: impl Fn(&T) -> Option<Record
     skips.get(..wanted).map_or_else(|| excess(records, kind), <[_]>::to_vec)
 }
 
-/// Returns the SQL statement that removes the [`excess`] of one lock from `table`. Both parameters are the lock's name.
+/// Returns the SQL expression for the time of a new record, in microseconds. It is `now`, rounded down so that its remainder
+/// by [`TRIM_EVERY`] counts the lock's records. The ids cannot do that, because all locks share them.
+///
+/// The arguments are SQL expressions. `previous` is the time of the lock's newest record, or null. `ordinal` is the new
+/// record's number, from 1, among those that the statement adds to the lock.
 #[must_use]
-pub fn trim_statement(table: &str) -> String {
-    let excess = excess_query(table, "?");
-    // MySQL needs the derived tables, and the outer test of the name in order to use the index.
-    format!("DELETE FROM {table} WHERE name = ? AND id IN (SELECT id FROM ({excess}) excess)")
+pub fn counting_time(now: &str, previous: &str, ordinal: &str) -> String {
+    format!("{now} - ({now} - coalesce({previous}, 0) % {TRIM_EVERY} - {ordinal}) % {TRIM_EVERY}")
 }
 
-/// Returns the SQL query for the ids of the [`excess`] in `table`. `name` is an SQL expression for the lock's name.
+/// Returns whether the writer of a record with this [time](counting_time) must trim the lock's history.
 #[must_use]
-pub fn excess_query(table: &str, name: &str) -> String {
-    let kept = MAX_RECORDS - NEWEST_RECORDS;
-    format!(
-        "SELECT id FROM (
-           SELECT id, kind FROM {table} WHERE name = {name} ORDER BY id DESC LIMIT {MAX_RECORDS} OFFSET {NEWEST_RECORDS}
-         ) older ORDER BY kind = 'skip', id DESC LIMIT {MAX_RECORDS} OFFSET {kept}"
-    )
+pub fn is_trim_due(time: i64) -> bool {
+    time.unsigned_abs().is_multiple_of(TRIM_EVERY as u64)
 }
 
 /// Returns the skips and the other records that are not among the newest.

@@ -81,7 +81,10 @@ pub(crate) const DIALECT: Dialect = Dialect {
     upsert_tombstone: "ON DUPLICATE KEY UPDATE until_at = GREATEST(until_at, VALUES(until_at))",
     upsert_marker: "ON DUPLICATE KEY UPDATE made_by = VALUES(made_by), body = VALUES(body), made = VALUES(made), \
            until_at = VALUES(until_at)",
-    select_last_id: "SELECT LAST_INSERT_ID()",
+    last_id: "LAST_INSERT_ID()",
+    // Without the hint, MySQL may walk the primary key through the newer records of all other locks.
+    select_records: "SELECT /*+ INDEX({t}record name) */ {columns} FROM {t}record
+                     WHERE name = ? AND id > ? AND {condition} ORDER BY id DESC LIMIT ?",
     notify_on_commit: None,
     baseline: (&["DO GET_LOCK(?, 0)", "DO RELEASE_LOCK(?)"], "GET_LOCK and RELEASE_LOCK"),
     // Changing a table waits for the transactions that use it.

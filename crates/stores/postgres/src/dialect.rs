@@ -53,8 +53,8 @@ pub(crate) const LEDGER: LedgerSql = LedgerSql {
     reserve_marker: include_str!("ledger/reserve_marker.sql"),
     remove_marker: include_str!("ledger/remove_marker.sql"),
     put_marker: include_str!("ledger/put_marker.sql"),
+    lock_records: include_str!("ledger/lock_records.sql"),
     append_record: include_str!("ledger/append_record.sql"),
-    trim_records: include_str!("ledger/trim_records.sql"),
 };
 
 pub(crate) const DIALECT: Dialect = Dialect {
@@ -82,7 +82,8 @@ pub(crate) const DIALECT: Dialect = Dialect {
            SET made_by = excluded.made_by, body = excluded.body, made = excluded.made, until_at = excluded.until_at",
     // Not lastval(), which needs a privilege on the sequence. Record inserts are serialized, so the highest
     // id is ours.
-    select_last_id: "SELECT max(id) FROM {t}record",
+    last_id: "(SELECT max(id) FROM {t}record)",
+    select_records: include_str!("ledger/select_records.sql"),
     notify_on_commit: Some("SELECT pg_notify('leasehold_' || ?, ?)::text"),
     baseline: (
         &["SELECT pg_advisory_lock(hashtext(?))::text", "SELECT pg_advisory_unlock(hashtext(?))::int::bigint"],

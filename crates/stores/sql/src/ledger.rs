@@ -2,13 +2,14 @@
 
 pub(crate) mod combined;
 mod parts;
+mod trim;
 
 use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
 use leasehold_core::store_support::row_limits::{MAX_MARKER_BYTES, MAX_MARKERS};
-use leasehold_core::store_support::trial_marker;
+use leasehold_core::store_support::{retention, trial_marker};
 use leasehold_core::{
     BootTime, Clock, LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, RecordKind, Removal,
 };
@@ -126,9 +127,18 @@ pub(crate) async fn remove_marker<D: Database>(
 
 pub(crate) async fn append_record<D: Database>(client: &Arc<Client<D>>, record: &Record) -> Result<RecordId> {
     let mut parts = Parts::new(client);
-    let id = parts.append_record(record)?;
-    let row = write(client, Kind::Append, slice::from_ref(&record.name), parts.all).await?.take_row(id);
-    Ok(RecordId(row.ok_or_else(|| Failure::invalid_data("a record has no id"))?.count()?))
+    let added = parts.append_record(record)?;
+    let row = write(client, Kind::Append, slice::from_ref(&record.name), parts.all).await?.take_row(added);
+    let mut row = row.ok_or_else(|| Failure::invalid_data("a record has no id"))?;
+    let id = RecordId(row.count()?);
+    if retention::is_trim_due(row.int()?)
+        && let Err(failure) = trim::remove_excess(client, &record.name).await
+    {
+        // The record is stored, and must not be sent again. The next trim removes more.
+        let why = failure.message();
+        tracing::debug!(target: "leasehold::store", name = %record.name, why, "old records were not removed");
+    }
+    Ok(id)
 }
 
 pub(crate) async fn markers<D: Database>(
@@ -166,7 +176,7 @@ pub(crate) async fn records<D: Database>(
     let after = number(after.0);
     let limit = i64::try_from(limit).unwrap_or(i64::MAX).into();
     let query = match name {
-        Some(name) => Statement::new(&queries.records_by_name, vec![after, name.as_str().into(), limit]),
+        Some(name) => Statement::new(&queries.records_by_name, vec![name.as_str().into(), after, limit]),
         None => Statement::new(&queries.records, vec![after, limit]),
     };
     let rows = client.read(query).await?;

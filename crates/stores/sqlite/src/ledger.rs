@@ -40,6 +40,14 @@ static SELECT_RECORDS: LazyLock<String> = LazyLock::new(|| {
     let columns = select_list("", RECORD.sql, &["made_by"]);
     format!("SELECT {columns} FROM record WHERE octet_length(text) <= {MAX_RECORD_BYTES} AND id > ?")
 });
+static INSERT_RECORD: LazyLock<String> = LazyLock::new(|| {
+    let previous = "(SELECT made_wall FROM record WHERE name = ?2 ORDER BY id DESC LIMIT 1)";
+    let made_wall = retention::counting_time("?6", previous, "1");
+    format!(
+        "INSERT INTO record (kind, name, made_by, text, made, made_wall) VALUES (?1, ?2, ?3, ?4, ?5, {made_wall})
+         RETURNING id, made_wall"
+    )
+});
 
 pub(crate) async fn put_marker(client: &Client, marker: &Marker) -> Result<MarkerOutcome> {
     let request = marker.clone();
@@ -174,22 +182,41 @@ pub(crate) async fn remove_marker(
 
 pub(crate) async fn append_record(client: &Client, record: &Record) -> Result<RecordId> {
     let request = record.clone();
-    client.run(Op::Ledger, Some(&record.name), move |db, cancelled| {
-            let Record { kind, name, by, text, age: _ } = &request;
-            Failure::check_limit(text.len(), MAX_RECORD_BYTES, "bytes in a record")?;
-            db.write(WriteOptions::LEASE, cancelled, |tx| {
-                let mut insert = tx.connection.prepare_cached(
-                    "INSERT INTO record (kind, name, made_by, text, made, made_wall) VALUES (?, ?, ?, ?, ?, ?)",
-                )?;
-                let now = to_sql(tx.at.boot.as_nanos());
-                let wall = to_sql(tx.time.wall_micros());
-                let id = insert.insert(params![kind.as_str(), name.as_str(), by, text, now, wall])?;
-                let mut trim = tx.connection.prepare_cached(&retention::trim_statement("record"))?;
-                trim.execute([name.as_str(), name.as_str()])?;
-                Ok(RecordId(u64::try_from(id).unwrap_or(0)))
-            })
+    client
+        .run(Op::Ledger, Some(&record.name), move |db, cancelled| {
+            Failure::check_limit(request.text.len(), MAX_RECORD_BYTES, "bytes in a record")?;
+            db.write(WriteOptions::LEASE, cancelled, |tx| insert_record(tx, &request))
         })
         .await
+}
+
+fn insert_record(tx: &Transaction<'_>, record: &Record) -> error::Result<RecordId> {
+    let Record { kind, name, by, text, age: _ } = record;
+    let now = to_sql(tx.at.boot.as_nanos());
+    let wall = to_sql(tx.time.wall_micros());
+    let mut insert = tx.connection.prepare_cached(&INSERT_RECORD)?;
+    let (id, made_wall): (i64, i64) =
+        insert.query_row(params![kind.as_str(), name.as_str(), by, text, now, wall], |row| row.try_into())?;
+    if retention::is_trim_due(made_wall) {
+        remove_excess(tx.connection, name)?;
+    }
+    Ok(RecordId(u64::try_from(id).unwrap_or(0)))
+}
+
+/// Removes the records that a lock has too many.
+fn remove_excess(connection: &Connection, name: &LockName) -> error::Result<()> {
+    let mut select = connection.prepare_cached(&format!(
+        "SELECT id, substr(kind, 1, 16) FROM record WHERE name = ? ORDER BY id DESC LIMIT {}",
+        retention::MAX_RECORDS_PER_TRIM
+    ))?;
+    let rows = select.query_map([name.as_str()], |row| row.try_into())?;
+    let mut records = rows.collect::<rusqlite::Result<Vec<(i64, String)>>>()?;
+    records.reverse();
+    let mut delete = connection.prepare_cached("DELETE FROM record WHERE id = ?")?;
+    for (id, _) in retention::excess_with_headroom(&records, |(_, kind)| RecordKind::parse(kind)) {
+        delete.execute([*id])?;
+    }
+    Ok(())
 }
 
 pub(crate) async fn records(

@@ -7,8 +7,9 @@ use leasehold_testbed::servers::mysql::{Flavor, Mysqld, query, url};
 use leasehold_testbed::servers::{Server, or_skip};
 
 /// Returns how many rows the server has read in scans of tables and indexes.
-fn rows_read(server: &Server) -> u64 {
-    let status = query(server, "SHOW GLOBAL STATUS LIKE 'Handler_read%next'").unwrap();
+pub(crate) fn rows_read(server: &Server) -> u64 {
+    let status =
+        query(server, "SHOW GLOBAL STATUS WHERE Variable_name RLIKE '^Handler_read.*(next|prev)$'").unwrap();
     status.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse::<u64>().ok()).sum()
 }
 

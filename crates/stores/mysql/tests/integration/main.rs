@@ -32,3 +32,4 @@ mod read_only;
 mod shedlock;
 mod tls;
 mod transaction;
+mod trimming;

@@ -23,3 +23,4 @@ mod standby;
 mod subscriber;
 mod tls;
 mod transaction;
+mod trimming;

@@ -115,22 +115,20 @@ impl<'a> Parts<'a> {
         first
     }
 
-    /// Appends a record, and removes those that its lock has too many. The result is its id.
+    /// Appends a record. The result is its id and its time.
     pub(super) fn append_record(&mut self, record: &Record) -> Result<usize> {
         let Record { kind, name, by, text, age: _ } = record;
         Failure::check_limit(text.len(), MAX_RECORD_BYTES, "bytes in a record")?;
         let name = Value::from(name.as_str());
-        let values = vec![kind.as_str().into(), name.clone(), by.into(), text.into()];
+        let mut values = vec![kind.as_str().into(), name.clone(), by.into(), text.into()];
         if let Some(arrays) = self.arrays {
-            let id = self.push(arrays.append_record.item(values));
-            self.push(arrays.trim_records.item(vec![name]));
-            return Ok(id);
+            self.push(arrays.lock_records.item(Vec::new()));
+            return Ok(self.push(arrays.append_record.item(values)));
         }
+        values.push(name.clone());
         self.push(Statement::new(&self.queries.lock_records, Vec::new()));
         self.push(Statement::new(&self.queries.put_record, values));
-        let id = self.push(Statement::new(&self.queries.last_record_id, Vec::new()));
-        self.push(Statement::new(&self.queries.trim_records, vec![name; 2]));
-        Ok(id)
+        Ok(self.push(Statement::new(&self.queries.added_record, vec![name])))
     }
 }
 

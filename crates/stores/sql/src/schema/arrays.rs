@@ -31,10 +31,11 @@ pub struct LedgerSql {
     pub remove_marker: &'static str,
     /// Parameters: the kind, the name, the key, the author, the text and the lifetime.
     pub put_marker: &'static str,
-    /// Parameters: the kind, the name, the author and the text.
+    /// It has no parameter.
+    pub lock_records: &'static str,
+    /// Parameters: the kind, the name, the author and the text. `{made}` expands to the
+    /// [time of a record](retention::counting_time), from the columns `clock`, `previous` and `ordinal`.
     pub append_record: &'static str,
-    /// Parameter: the name. `{excess}` selects the ids that the lock `w.name` has too many.
-    pub trim_records: &'static str,
 }
 
 /// The [`LedgerSql`], expanded for one client.
@@ -46,19 +47,19 @@ pub(crate) struct ArrayQueries {
     pub(crate) reserve_marker: Arc<ArrayQuery>,
     pub(crate) remove_marker: Arc<ArrayQuery>,
     pub(crate) put_marker: Arc<ArrayQuery>,
+    pub(crate) lock_records: Arc<ArrayQuery>,
     pub(crate) append_record: Arc<ArrayQuery>,
-    pub(crate) trim_records: Arc<ArrayQuery>,
 }
 
 impl ArrayQueries {
     pub(crate) fn new(sql: &LedgerSql, dialect: &Dialect, tables: &str) -> Self {
         let marker = marker_columns();
-        let excess = retention::excess_query("{t}record", "w.name");
+        let made = retention::counting_time("clock", "previous", "ordinal");
         let expand = |text: &str| -> Arc<str> {
             let text = text
                 .replace("{marker}", &marker)
                 .replace("{max_markers}", &MAX_MARKERS.to_string())
-                .replace("{excess}", &excess)
+                .replace("{made}", &made)
                 .replace("{anew}", dialect.upsert_marker);
             dialect.expand(&text, tables).into()
         };
@@ -70,8 +71,8 @@ impl ArrayQueries {
             reserve_marker: query(Step::ReserveMarker, sql.reserve_marker),
             remove_marker: query(Step::RemoveMarker, sql.remove_marker),
             put_marker: query(Step::PutMarker, sql.put_marker),
+            lock_records: query(Step::LockRecords, sql.lock_records),
             append_record: query(Step::AppendRecord, sql.append_record),
-            trim_records: query(Step::TrimRecords, sql.trim_records),
         }
     }
 }
@@ -86,8 +87,8 @@ pub(crate) enum Step {
     PutMarker,
     Release,
     /// It locks the history of all locks, so nothing that waits for a lock's rows may follow.
+    LockRecords,
     AppendRecord,
-    TrimRecords,
 }
 
 impl Step {
@@ -96,7 +97,7 @@ impl Step {
         match self {
             Self::ReserveMarker | Self::RemoveMarker | Self::PutMarker => values.get(..3),
             Self::Release => values.get(..1),
-            Self::ListMarkers | Self::ReadMarker | Self::AppendRecord | Self::TrimRecords => None,
+            Self::ListMarkers | Self::ReadMarker | Self::LockRecords | Self::AppendRecord => None,
         }
     }
 }

@@ -75,10 +75,13 @@ pub(crate) struct Queries {
     pub(crate) any_claim: Arc<str>,
     pub(crate) lock_records: Arc<str>,
     pub(crate) put_record: Arc<str>,
-    pub(crate) last_record_id: Arc<str>,
+    /// Selects the id and the time of the record that `put_record` has added to a lock.
+    pub(crate) added_record: Arc<str>,
     pub(crate) records: Arc<str>,
     pub(crate) records_by_name: Arc<str>,
-    pub(crate) trim_records: Arc<str>,
+    /// Like `records_by_name`, for only the id and the kind.
+    pub(crate) record_kinds: Arc<str>,
+    pub(crate) delete_records: Template,
     pub(crate) schema_version: Arc<str>,
 }
 
@@ -106,10 +109,12 @@ impl Queries {
             "SELECT {{now}}, n.version, n.last_token, n.used, {cooldown}, {claim} FROM (SELECT 1 AS one) o
              LEFT JOIN {{t}}name n ON n.name = ? LEFT JOIN {{t}}claim c ON c.name = ?"
         );
-        let record = format!(
-            "SELECT id, substr(kind, 1, 16), name, {made_by}, body, made, {{now}} FROM {{t}}record
-             WHERE octet_length(body) <= {MAX_RECORD_BYTES}"
-        );
+        let record = format!("id, substr(kind, 1, 16), name, {made_by}, body, made, {{now}}");
+        let is_readable = format!("octet_length(body) <= {MAX_RECORD_BYTES}");
+        let records_of_lock = |columns: &str, condition: &str| {
+            expand(&dialect.select_records.replace("{columns}", columns).replace("{condition}", condition))
+        };
+        let newest_time = "(SELECT made FROM {t}record WHERE name = ? ORDER BY id DESC LIMIT 1)";
         Self {
             begin: all(dialect.begin),
             begin_slow: all(&[dialect.begin, slow_link].concat()),
@@ -207,13 +212,18 @@ impl Queries {
             // Serialize record inserts. Concurrent ids can commit out of order, and a reader that resumes
             // from the highest id would miss one.
             lock_records: expand("SELECT version FROM {t}layout FOR UPDATE"),
-            put_record: expand(
-                "INSERT INTO {t}record (kind, name, made_by, body, made) VALUES (?, ?, ?, ?, {now})",
-            ),
-            last_record_id: expand(dialect.select_last_id),
-            records: expand(&format!("{record} AND id > ? ORDER BY id DESC LIMIT ?")),
-            records_by_name: expand(&format!("{record} AND id > ? AND name = ? ORDER BY id DESC LIMIT ?")),
-            trim_records: expand(&retention::trim_statement("{t}record")),
+            put_record: expand(&format!(
+                "INSERT INTO {{t}}record (kind, name, made_by, body, made)
+                 SELECT ?, ?, ?, ?, {} FROM (SELECT {{now}} AS clock) o",
+                retention::counting_time("clock", newest_time, "1")
+            )),
+            added_record: expand(&format!("SELECT {}, {newest_time}", dialect.last_id)),
+            records: expand(&format!(
+                "SELECT {record} FROM {{t}}record WHERE {is_readable} AND id > ? ORDER BY id DESC LIMIT ?"
+            )),
+            records_by_name: records_of_lock(&record, &is_readable),
+            record_kinds: records_of_lock("id, substr(kind, 1, 16)", "TRUE"),
+            delete_records: template("DELETE FROM {t}record WHERE id IN ([[?|, ]])"),
             schema_version: expand("SELECT version, compatible FROM {t}layout LIMIT 1"),
         }
     }
