@@ -2,6 +2,7 @@
 //! response.
 
 mod compare;
+mod crowd;
 mod fresh;
 mod steps;
 
@@ -15,15 +16,18 @@ use leasehold_core::{
 };
 
 use self::compare::{TokenTracker, renewals, snapshots, states};
+use self::crowd::generate_crowded;
 use self::steps::{ClaimParams, SLOTS, Step, generate};
 use crate::context::{Context, name};
 use crate::{Check, Failure, drop_after, ensure};
 
 super::cases! {
     random_operations_agree_with_the_model [Frozen, PerClaim, Unwatched],
+    random_operations_among_many_holders_agree_with_the_model [Frozen, PerClaim, Unwatched, LockModes],
 }
 
 const ROUNDS: u64 = 30;
+const CROWDED_ROUNDS: u64 = 10;
 const STEPS: usize = 80;
 /// Maximum runs spent on shrinking a failure.
 const MAX_SHRINK_RUNS: usize = 400;
@@ -67,6 +71,21 @@ async fn random_operations_agree_with_the_model(ctx: &Context) -> Check {
             "no response was ever {what:?}: {coverage:?}"
         );
     }
+    Ok(())
+}
+
+async fn random_operations_among_many_holders_agree_with_the_model(ctx: &Context) -> Check {
+    let first = crate::seed::first();
+    let rounds = ctx.rounds(CROWDED_ROUNDS);
+    let mut was_crowded = false;
+    for seed in first..first + rounds {
+        let steps = generate_crowded(seed, STEPS, &ctx.features.capabilities)?;
+        match run(ctx, &steps).await? {
+            Ok(seen) => was_crowded |= seen.contains_key("many holders"),
+            Err(disagreement) => return Err(shrink(ctx, seed, steps, disagreement).await?),
+        }
+    }
+    ensure!(rounds < CROWDED_ROUNDS || was_crowded, "no lock ever had many holders");
     Ok(())
 }
 
@@ -470,6 +489,9 @@ impl<'a> Pair<'a> {
         let limits = model.holders.iter().filter_map(|entry| entry.lock_mode.limit());
         if limits.clone().min() != limits.max() {
             self.count("mixed limits");
+        }
+        if model.holders.len() >= SLOTS {
+            self.count("many holders");
         }
         snapshots(&one, &model)
     }

@@ -43,6 +43,7 @@ mod key_rules;
 mod ledger;
 mod lost_leases;
 mod lua54;
+mod many_holders;
 mod maxmemory;
 mod permissions;
 mod quorum_node;

@@ -11,5 +11,5 @@ local longest = plain and plain.ttl or 0
 if foreign then longest = left > 0 and left * 1000 or claim.ttl end
 -- The holder of a lease that was broken may be at work until its cooldown ends.
 if cooldown then longest = math.max(longest, cooldown.expires - now) end
-for _, entry in ipairs(holders) do longest = math.max(longest, ttl_of(entry)) end
+longest = math.max(longest, longest_holder_ttl())
 return with_witness(reply, BASE .. ':w', now, longest / 1000)

@@ -1,3 +1,11 @@
+-- Returns the reply for a verdict that grants nothing, without storing anything.
+local function rejection_reply(claim, verdict)
+  if verdict[1] == 'no_predecessor' then return {'x', now} end
+  if verdict[1] == 'cooldown' or (verdict[1] == 'wait_upgrade' and cooldown) then return cooldown_reply('s') end
+  if verdict[1] == 'wait' or verdict[1] == 'wait_upgrade' then return {'w', now, verdict[3], next_expiry(claim.id)} end
+  return {verdict[1], now, verdict[2], verdict[3]}
+end
+
 local count = #ARGV
 local function load_claim(at)
   local claim = parse_claim(ARGV[at], KEYS[2 * at])

@@ -1,72 +1,8 @@
 -- The queue state machine of one lock, ported from `Queue` in leasehold-core. The conformance suite compares the two on
--- random operations. Microseconds are formatted with `num`, because Redis prints numbers with only 14 digits.
---
--- The variables below describe one lock at a time. `load_lock` reads it and removes expired entries.
+-- random operations.
 local WAITER_TTL, SHORT_GRANT, LONG_WAIT, TOMBSTONE_TTL = 2000000, 1400000, 100000, 10000000
 -- A cooldown with this note is the rest of a timeout of redis-py's kind, so it ends with its placeholder.
 local KEY_BOUND_NOTE = 'its holder has exited; deleting the key frees it'
-local now = redis.call('TIME')
-now = now[1] * 1000000 + now[2]
-
-local PLAIN_KEY, WAITERS, HOLDERS, DEADLINES, INDEX, BASE -- the plain key, the queue's keys and their common prefix
-local current, left -- the plain key's value, and its TTL in milliseconds
-local plain -- the parsed value, if it is a Leasehold lease
-local foreign -- whether it belongs to a third-party client
-local waiters, holders -- the queue's entries, by position
-local cooldown -- the cooldown, if any
-local freed -- whether anything was removed that a waiter may be waiting for
-
-local function num(n) return string.format('%.0f', n) end
--- Redis keeps a key through the millisecond in which it expires and the state machine does not, so subtract one.
-local function ms(micros) return string.format('%.0f', math.max(1, math.ceil(micros / 1000) - 1)) end
-local function key_ttl(key)
-  local remaining = redis.call('PTTL', key)
-  return remaining < 0 and remaining or remaining + 1
-end
-
--- A queue entry is one string: id, queue policy, lock mode, pending upgrade, TTL, delay, at_least, conversion, since.
-local function id_of(entry) return string.sub(entry, 1, 32) end
-local function hex(entry, from) return tonumber(string.sub(entry, from, from + 7), 16) end
-local function take_of(entry) return hex(entry, 34) end
-local function limit_of(entry) return hex(entry, 42) end
-local function ttl_of(entry) return hex(entry, 66) * 1000 end
-local function since_of(entry) return tonumber(string.sub(entry, 98)) end
-local function conversion_of(entry) return hex(entry, 90) end
-local function new_entry(claim, take, of, since)
-  return string.format('%s%s%08x%08x%08x%08x%08x%08x%08x%08x%.0f', claim.id, claim.policy, take, of, 0, 0,
-    claim.ttl / 1000, claim.delay, claim.at_least, claim.conversion, since)
-end
--- Returns the share that later claims must leave for this entry, including a pending upgrade.
-local function reserved_by(entry)
-  local wanted = hex(entry, 50)
-  if wanted > 0 then return wanted, hex(entry, 58) end
-  return take_of(entry), limit_of(entry)
-end
--- Returns the entry with another lock mode and pending upgrade.
-local function with_mode(entry, take, of, wanted_take, wanted_of, conversion)
-  return string.sub(entry, 1, 33) .. string.format('%08x%08x%08x%08x', take, of, wanted_take, wanted_of)
-    .. string.sub(entry, 66, 89) .. string.format('%08x', conversion) .. string.sub(entry, 98)
-end
-
-local function parse_lease(value)
-  if string.sub(value, 33, 33) ~= '|' then return nil end
-  local id, position, first, run, ttl, since, conversion, owner, token, count, note =
-    string.match(value, '^(%x+)|(%d+)|(%d+)|(%d+)|(%d+)|(%d+)|(%d+)|([^|]*)|(%d+)|(%d+)|(.*)$')
-  if not id then return nil end
-  return {id = id, position = tonumber(position), first = tonumber(first), run = tonumber(run), ttl = ttl * 1000,
-    since = tonumber(since), conversion = tonumber(conversion), owner = owner,
-    token = tonumber(token), count = tonumber(count), note = note}
-end
-local function format_lease(lease)
-  return table.concat({lease.id, num(lease.position), num(lease.first), num(lease.run), num(lease.ttl / 1000),
-    num(lease.since), num(lease.conversion), lease.owner, num(lease.token), num(lease.count), lease.note}, '|')
-end
-
-local function index_of(list, id)
-  for at = 1, #list do
-    if string.sub(list[at], 1, 32) == id then return at end
-  end
-end
 
 local function read_cooldown()
   cooldown = nil
@@ -92,33 +28,58 @@ local function blocked_until(entry, expires)
 end
 
 local function read_deadlines()
-  local flat, map = redis.call('ZRANGE', DEADLINES, 0, -1, 'WITHSCORES'), {}
+  local flat, map = redis.call('ZRANGE', DEADLINES, '0', '-1', 'WITHSCORES'), {}
   for at = 1, #flat, 2 do map[flat[at]] = tonumber(flat[at + 1]) end
   return map
 end
 
--- Keeps the queue's keys for at at_least this long. They get an extra minute, and are extended again only once that has
+local function waiting_ids()
+  local ids = {}
+  for _, entry in ipairs(waiters) do ids[id_of(entry)] = true end
+  return ids
+end
+
+-- Returns until when the holders block the lock.
+local function holders_end()
+  if holder_count == 0 then return 0 end
+  -- Without an at_least or differing delays, the latest deadline decides.
+  local delay, is_uniform = hex(next(groups), 74), true
+  for terms in pairs(groups) do
+    if hex(terms, 74) ~= delay or hex(terms, 82) > 0 then is_uniform = false end
+  end
+  if is_uniform then
+    local latest, is_waiting = redis.call('ZREVRANGE', DEADLINES, '0', num(#waiters), 'WITHSCORES'), waiting_ids()
+    for at = 1, #latest, 2 do
+      if not is_waiting[latest[at]] then return latest[at + 1] + delay * 1000 end
+    end
+  end
+  local last, expires = 0, read_deadlines()
+  for id, entry in pairs(all_holders()) do last = math.max(last, blocked_until(entry, expires[id] or 0)) end
+  return last
+end
+
+-- Keeps the queue's keys for at least this long. They get an extra minute, and are extended again only once that has
 -- been used up.
 local function extend_queue_keys(micros)
   local remaining = redis.call('PTTL', INDEX)
   local need = micros / 1000
-  if remaining < need then remaining = need + 60000 elseif #waiters ~= 1 and #holders ~= 1 then return end
-  for _, key in ipairs({WAITERS, HOLDERS, DEADLINES, INDEX}) do redis.call('PEXPIRE', key, num(remaining)) end
+  if remaining < need then remaining = need + 60000 elseif #waiters ~= 1 and holder_count ~= 1 then return end
+  local ttl = num(remaining)
+  if #waiters > 0 then redis.call('PEXPIRE', WAITERS, ttl) end
+  if holder_count > 0 then redis.call('PEXPIRE', HOLDERS, ttl) end
+  redis.call('PEXPIRE', DEADLINES, ttl)
+  redis.call('PEXPIRE', INDEX, ttl)
 end
 
 -- Third-party clients see only the plain key, so it holds a placeholder until all holders in the queue and the cooldown
 -- have ended. A lost placeholder is never restored for earlier holders.
 local function update_placeholder()
-  local last = cooldown and cooldown.expires or 0
-  if #holders > 0 then
-    local expires = read_deadlines()
-    for _, entry in ipairs(holders) do last = math.max(last, blocked_until(entry, expires[id_of(entry)] or 0)) end
-  end
+  local last = math.max(cooldown and cooldown.expires or 0, holders_end())
   if last > now then
     if current == OCCUPIED then
       redis.call('PEXPIRE', PLAIN_KEY, ms(last - now))
       left = (last - now) / 1000
-    elseif not current and #holders == 0 then
+    elseif not current and holder_count == 0 then
       redis.call('SET', PLAIN_KEY, OCCUPIED, 'PX', ms(last - now))
       current, left = OCCUPIED, (last - now) / 1000
     end
@@ -129,13 +90,12 @@ local function update_placeholder()
   end
 end
 
-local function drop_holder(at)
-  local entry = table.remove(holders, at)
-  redis.call('ZREM', HOLDERS, entry)
-  redis.call('ZREM', DEADLINES, id_of(entry))
-  redis.call('HDEL', INDEX, id_of(entry), 'g' .. id_of(entry))
+local function drop_holder(entry)
+  local id = id_of(entry)
+  redis.call('ZREM', DEADLINES, id)
+  change_holders(entry)
+  redis.call('HDEL', INDEX, id, 'g' .. id)
   freed = true
-  return entry
 end
 local function drop_waiter(at)
   local entry = table.remove(waiters, at)
@@ -146,31 +106,30 @@ local function drop_waiter(at)
   return entry
 end
 
-local function tombstone_of(id) return BASE .. ':x:' .. id end
--- Asks for the tombstones of all holders, so that one more call is enough even if others expire in the meantime.
-local function ask_for_tombstones()
-  for _, entry in ipairs(holders) do
-    local key = tombstone_of(id_of(entry))
-    if not is_declared(key) then table.insert(undeclared, key) end
+-- Asks for the tombstones of the holders whose deadline is `latest` or earlier. Returns whether one is undeclared.
+local is_requested = {}
+local function ask_for_tombstones(latest)
+  local is_missing, is_waiting = false, waiting_ids()
+  for _, id in ipairs(redis.call('ZRANGEBYSCORE', DEADLINES, '(0', latest)) do
+    local key = tombstone_of(id)
+    if not is_waiting[id] and not is_declared(key) then
+      if not is_requested[key] then table.insert(undeclared, key) end
+      is_requested[key], is_missing = true, true
+    end
   end
-  return undeclared
+  return is_missing
 end
 
 -- Shortens leases that a backward clock step has made longer than their TTL. May return `undeclared`.
 local function clamp_deadlines()
-  local top = redis.call('ZREVRANGE', DEADLINES, 0, 0, 'WITHSCORES')
-  if #top == 0 or tonumber(top[2]) <= now + WAITER_TTL then return end
-  local longest = WAITER_TTL
-  for _, entry in ipairs(holders) do longest = math.max(longest, ttl_of(entry)) end
-  if tonumber(top[2]) <= now + longest then return end
-  for _, entry in ipairs(holders) do
-    if not is_declared(tombstone_of(id_of(entry))) then return ask_for_tombstones() end
-  end
+  local too_late = '(' .. num(now + math.max(WAITER_TTL, longest_holder_ttl()))
+  if not redis.call('ZRANGEBYSCORE', DEADLINES, too_late, '+inf', 'LIMIT', '0', '1')[1] then return end
+  if ask_for_tombstones('+inf') then return undeclared end
   local expires = read_deadlines()
-  for _, entry in ipairs(holders) do
-    if (expires[id_of(entry)] or 0) > now + ttl_of(entry) then
-      redis.call('ZADD', DEADLINES, num(now + ttl_of(entry)), id_of(entry))
-      redis.call('PEXPIRE', tombstone_of(id_of(entry)), ms(2 * ttl_of(entry) + TOMBSTONE_TTL))
+  for id, entry in pairs(all_holders()) do
+    if (expires[id] or 0) > now + ttl_of(entry) then
+      redis.call('ZADD', DEADLINES, num(now + ttl_of(entry)), id)
+      redis.call('PEXPIRE', tombstone_of(id), ms(2 * ttl_of(entry) + TOMBSTONE_TTL))
     end
   end
   for _, entry in ipairs(waiters) do
@@ -184,37 +143,38 @@ end
 -- May return `undeclared`.
 local function remove_expired()
   local expired = redis.call('ZRANGEBYSCORE', DEADLINES, '-inf', num(now), 'WITHSCORES')
-  local cooldowns, order = {}, {}
-  for at, entry in ipairs(holders) do order[id_of(entry)] = at end
-  -- Read all tombstones before any change, because one may be undeclared.
-  local tombstone_ttls = {}
-  for at = 1, #expired, 2 do
+  local first = summary and 3 or 1
+  if not (expired[first] or cooldown or freed) then return end
+  local cooldowns = {}
+  -- Check all tombstones before any change. Ask for those that will soon be needed too, so that one more call is enough.
+  for at = first, #expired, 2 do
     local id = expired[at]
-    if order[id] then
-      if not is_declared(tombstone_of(id)) then return ask_for_tombstones() end
-      tombstone_ttls[id] = key_ttl(tombstone_of(id))
+    if not index_of(waiters, id) and not is_declared(tombstone_of(id)) then
+      if ask_for_tombstones(num(now + WAITER_TTL)) then return undeclared end
     end
   end
-  for at = 1, #expired, 2 do
+  for at = first, #expired, 2 do
     local id, expires = expired[at], tonumber(expired[at + 1])
-    local holder_at, waiter_at = index_of(holders, id), index_of(waiters, id)
-    if holder_at then
-      local entry = holders[holder_at]
+    local waiter_at = index_of(waiters, id)
+    local entry = not waiter_at and expires > 0 and find_holder(id)
+    if entry then
       -- On a full server a renewal extends only the tombstone, which outlives the lease by its TTL plus TOMBSTONE_TTL.
-      local more = tombstone_ttls[id] * 1000 - ttl_of(entry) - TOMBSTONE_TTL
+      local more = key_ttl(tombstone_of(id)) * 1000 - ttl_of(entry) - TOMBSTONE_TTL
       if more > 1000 then
         redis.pcall('ZADD', DEADLINES, num(now + more), id)
       else
         local over = blocked_until(entry, expires)
         if over > math.max(expires, now) then
           local owner = string.match(redis.call('HGET', INDEX, id) or '', '^([^|]*)|') or ''
-          table.insert(cooldowns, {over, hex(entry, 74) * 1000 + hex(entry, 82) * 1000, owner .. '|', order[id]})
+          local position = tonumber(redis.call('ZSCORE', HOLDERS, entry))
+          table.insert(cooldowns, {over, hex(entry, 74) * 1000 + hex(entry, 82) * 1000, owner .. '|', position})
         end
-        drop_holder(holder_at)
+        drop_holder(entry)
       end
     elseif waiter_at then
       drop_waiter(waiter_at)
     else
+      -- This also removes a summary whose holders are gone.
       redis.call('ZREM', DEADLINES, id)
     end
   end
@@ -225,14 +185,16 @@ local function remove_expired()
     redis.call('HDEL', INDEX, 's')
     cooldown, freed = nil, true
   end
-  if freed and #holders == 0 and not cooldown then update_placeholder() end
+  if freed and holder_count == 0 and not cooldown then update_placeholder() end
 end
 
 -- Drops holders that have lost the plain key and have no deadline. An earlier version may have stored the holders key without an
 -- expiry, so that it outlives the queue's other keys.
 local function drop_orphans()
-  for at = #holders, 1, -1 do
-    if not redis.call('ZSCORE', DEADLINES, id_of(holders[at])) then drop_holder(at) end
+  -- With a summary, every holder has a deadline.
+  if summary then return end
+  for id, entry in pairs(all_holders()) do
+    if not redis.call('ZSCORE', DEADLINES, id) then drop_holder(entry) end
   end
 end
 
@@ -260,7 +222,8 @@ local function load_lock(key, index)
     end
     foreign = not plain and current ~= OCCUPIED
   end
-  waiters, holders = redis.call('ZRANGE', WAITERS, 0, -1), redis.call('ZRANGE', HOLDERS, 0, -1)
+  waiters = redis.call('ZRANGE', WAITERS, '0', '-1')
+  load_holders()
   read_cooldown()
   if current ~= OCCUPIED then
     drop_orphans()
@@ -269,55 +232,16 @@ local function load_lock(key, index)
       cooldown, freed = nil, true
     end
   end
-  if #waiters + #holders > 0 then
+  if #waiters + holder_count > 0 then
     if clamp_deadlines() or remove_expired() then return undeclared end
   elseif cooldown and cooldown.expires <= now then
     remove_expired()
   end
-  if current == OCCUPIED and #holders == 0 and not cooldown then update_placeholder() end
+  if current == OCCUPIED and holder_count == 0 and not cooldown then update_placeholder() end
 end
 
 -- Returns whether the placeholder was deleted. The holders have then lost the lock, and all wait until they expire.
-local function placeholder_lost() return #holders > 0 and current ~= OCCUPIED end
-
--- Returns the total share, the limit and the number of entries ahead of a waiter, or of a new claim with this policy.
-local function ahead_of(own, policy)
-  local taken, limit, count = 0, EXCLUSIVE, 0
-  if plain or foreign then taken, count = EXCLUSIVE, 1 end
-  local function add(entry)
-    local take, of = reserved_by(entry)
-    taken, limit, count = taken + take, math.min(limit, of), count + 1
-  end
-  for _, entry in ipairs(holders) do add(entry) end
-  for at = 1, own and own - 1 or #waiters do
-    local entry = waiters[at]
-    if own or policy == 'F' or string.sub(entry, 33, 33) == 'F' or now - since_of(entry) >= LONG_WAIT then
-      add(entry)
-    end
-  end
-  return taken, limit, count
-end
-
--- Returns the same for all holders except one.
-local function others_of(own)
-  local taken, limit, count = 0, EXCLUSIVE, 0
-  for at, entry in ipairs(holders) do
-    if at ~= own then taken, limit, count = taken + take_of(entry), math.min(limit, limit_of(entry)), count + 1 end
-  end
-  return taken, limit, count
-end
-
--- Returns the microseconds until the first entry other than `own` expires, or -1.
-local function next_expiry(own)
-  local first
-  if current and left > 0 then first = left * 1000 end
-  local earliest = redis.call('ZRANGE', DEADLINES, 0, 1, 'WITHSCORES')
-  for at = 1, #earliest, 2 do
-    local expires = tonumber(earliest[at + 1]) - now
-    if earliest[at] ~= own and (not first or expires < first) then first = expires end
-  end
-  return math.floor(first or -1)
-end
+local function placeholder_lost() return holder_count > 0 and current ~= OCCUPIED end
 
 -- Notifies a client, and returns whether it is certain that no subscriber received it. In a cluster only a shard
 -- channel can tell, because other subscribers may be on another node. If this user may not publish, the waiter
@@ -327,22 +251,24 @@ local function notify(channel, id)
   return redis.pcall('PUBLISH', channel, id) == 0 and string.sub(channel, 9, 9) ~= '~'
 end
 
+-- Notifies the holders with these terms, if they have a pending upgrade that can now be granted.
+local function wake_upgrades(terms)
+  local wanted = hex(terms, 50)
+  if wanted == 0 then return end
+  local taken, limit = others_of(terms)
+  if taken + wanted > math.min(limit, hex(terms, 58)) then return end
+  for id, entry in pairs(all_holders()) do
+    local channel = terms_of(entry) == terms and redis.call('HGET', INDEX, 'c' .. id)
+    if channel then notify(channel, id) end
+  end
+end
+
 -- Notifies the waiters that can now be admitted. Drops those whose client is no longer subscribed.
 local function wake()
   if cooldown or plain or foreign or placeholder_lost() then return end
-  for at, entry in ipairs(holders) do
-    local wanted, of = hex(entry, 50), hex(entry, 58)
-    if wanted > 0 then
-      local taken, limit = others_of(at)
-      local channel = redis.call('HGET', INDEX, 'c' .. id_of(entry))
-      if channel and taken + wanted <= math.min(limit, of) then notify(channel, id_of(entry)) end
-    end
-  end
-  local taken, limit = 0, EXCLUSIVE
-  for _, entry in ipairs(holders) do
-    local take, of = reserved_by(entry)
-    taken, limit = taken + take, math.min(limit, of)
-  end
+  for terms in pairs(groups) do wake_upgrades(terms) end
+  if #waiters == 0 then return end
+  local taken, limit = reserved_by_holders()
   local at = 1
   while at <= #waiters and taken + 1 <= limit do
     local entry, unreachable = waiters[at], false

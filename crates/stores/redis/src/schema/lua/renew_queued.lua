@@ -5,14 +5,13 @@ for at = 1, #ARGV / 4 do
   local id = ARGV[4 * at - 3]
   local failure = load_lock(KEYS[2 * at - 1], KEYS[2 * at])
   if failure and not failure[1] then return failure end
-  local holder_at = not failure and index_of(holders, id)
-  if holder_at and not placeholder_lost() then
-    local entry = holders[holder_at]
-    local ttl = ttl_of(entry)
+  local holder = not failure and find_holder(id)
+  if holder and not placeholder_lost() then
+    local ttl = ttl_of(holder)
     -- The tombstone's TTL records the renewal even if a full server rejects the ZADD.
     redis.call('PEXPIRE', tombstone_of(id), ms(2 * ttl + TOMBSTONE_TTL))
     redis.pcall('ZADD', DEADLINES, num(now + ttl), id)
-    local ttl_left = blocked_until(entry, now + ttl) - now
+    local ttl_left = blocked_until(holder, now + ttl) - now
     if ttl_left > left * 1000 then redis.call('PEXPIRE', PLAIN_KEY, ms(ttl_left)) end
     extend_queue_keys(ttl_left)
     table.insert(renewed, at)
@@ -21,8 +20,8 @@ for at = 1, #ARGV / 4 do
     results[at] = 2
   else
     -- A holder that is told of its loss is removed, even if the placeholder comes back.
-    if holder_at then
-      drop_holder(holder_at)
+    if holder then
+      drop_holder(holder)
       -- A cooldown takes the plain key back once the last lost holder has gone.
       update_placeholder()
     end

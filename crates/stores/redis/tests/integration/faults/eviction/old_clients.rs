@@ -1,4 +1,4 @@
-//! Clients that keep no backups share the server. The drop-in's layout sends the same scripts as 0.1.6.
+//! Clients that keep no backups share the server. The drop-in's layout keeps none, like 0.1.6.
 
 use super::*;
 
