@@ -213,3 +213,14 @@ def test_a_header_repeats_a_grant_only_for_the_same_fingerprint(serve):
     other = start_waiting(server, "k", key, idempotent=True, fingerprint="4.99")
     expect(release(server, lease, {"result": 1}), 204)
     problem(other.response(), 422, "LH0071")
+
+
+@on_stores(without=["zookeeper"])
+def test_the_header_of_a_finished_call_gets_no_second_lease_once_the_result_is_forgotten(serve, store, name):
+    server = serve(store=store)
+    key = new_key()
+    lease = acquire(server, name, key, idempotent=True, remember="1s")
+    expect(release(server, lease, {"result": 1}), 204)
+    until(lambda: post(server, name, key, idempotent=True).status != 409)
+    problem(post(server, name, key, idempotent=True), 410)
+    assert status(server, name)["state"] == "free"

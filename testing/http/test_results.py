@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+import threading
 
 import pytest
 from api import (
@@ -20,6 +21,7 @@ from api import (
     status,
 )
 from guide import DEFAULT_URL, adapt, block
+from relay import Relay
 from stores import on_stores
 from support import TIMEOUT, until
 
@@ -52,6 +54,43 @@ def test_waiters_and_later_requests_on_any_server_get_the_result(serve, store, n
     # The first response to the release may have been lost.
     expect(release(server, lease, {"result": RECEIPT}), 204)
     until(lambda: status(server, name)["state"] == "free")
+
+
+@on_stores()
+def test_a_result_frees_the_key_and_names_its_holder_through_any_server(serve, store, name):
+    server = serve(store=store)
+    other = serve(store=store)
+    lease = begin(server, name, ttl=None, holder="till-7")
+    expect(release(other, lease, {"result": 1}), 204)
+    assert status(server, name)["state"] == "free"
+    assert "done by till-7" in repeat(server, name, ttl=None)["detail"]
+    problem(renew(server, lease), 410)
+
+
+@on_stores()
+def test_a_pause_refuses_a_call_and_its_repeat_and_leaves_no_lease(serve, store, name):
+    server = serve("--allow", "pause", store=store)
+    done = f"{name}:done"
+    new = f"{name}:new"
+    expect(release(server, begin(server, done, ttl=None), {"result": 1}), 204)
+    expect(server.request("PUT", f"/v1/pauses/{name}:*", {"for": "1h"}), 200)
+    for key in [done, new]:
+        assert "result" not in refused(server, key, "paused", idempotent=True, ttl=None, wait="0s")
+    waiter = start_waiting(server, new, idempotent=True, ttl=None)
+    expect(server.request("DELETE", f"/v1/pauses/{name}:*"), 200)
+    expect(release(server, expect(waiter.response(), 201), {"result": 2}), 204)
+    assert repeat(server, new, ttl=None)["result"] == 2
+
+
+@on_stores(without=["sqlite"])
+def test_a_result_outlasts_a_short_outage(serve, store, name):
+    with Relay(store) as relay:
+        server = serve(store=relay.url)
+        lease = begin(server, name, ttl=None)
+        relay.cut()
+        threading.Timer(0.2, relay.resume).start()
+        expect(release(server, lease, {"result": 1}), 204)
+        assert repeat(server, name, ttl=None)["result"] == 1
 
 
 def test_a_lease_and_its_result_are_refused_for_another_key(serve):

@@ -1,4 +1,4 @@
-"""Limits the sequential round trips to Redis of a lock, a job and an idempotent call. `pytest -s` prints the counts."""
+"""Limits the sequential round trips of a lock, a job and an idempotent call. `pytest -s` prints the counts."""
 
 import contextlib
 import threading
@@ -9,6 +9,7 @@ from pathlib import Path
 
 import api
 import pytest
+import redis
 from features import STORES
 from front_ends import LIBRARIES, Options
 from programs import library_drivers
@@ -25,10 +26,13 @@ LOCK_LIMITS = {"acquire": 1, "release": 1}
 JOB_LIMITS: dict[str, Counts] = {
     "rust": {"plain": 4, "busy": 5, "first": 8, "done": 3, "standby": 8},
     "cli": {"plain": 6, "busy": 8, "first": 10, "done": 5, "standby": 10},
-    "http": {"plain": 8, "busy": 3, "first": 11, "done": 4, "standby": 11},
+    "http": {"plain": 7, "busy": 3, "first": 10, "done": 3, "standby": 11},
 }
 # The harness's `combined.rs` has the library's. The command makes no idempotent calls.
-HTTP_CALL_LIMITS = {"first": 9, "repeat": 2}
+HTTP_CALL_LIMITS: dict[str, Counts] = {
+    "redis": {"first": 3, "repeat": 1, "first with Idempotency-Key": 7},
+    "postgres": {"first": 2, "repeat": 1, "first with Idempotency-Key": 9},
+}
 
 # A stall can split a round trip in two, but cannot merge two. So the lowest count of at most this many samples stands.
 MAX_SAMPLES = 8
@@ -128,18 +132,38 @@ def test_round_trips_of_a_job(front_end: str, tmp_path_factory: pytest.TempPathF
     assert_within(JOB_LIMITS[front_end], sample)
 
 
-def test_round_trips_of_an_idempotent_request(tmp_path: Path) -> None:
-    with Relay(STORES["redis"].url) as relay, Processes(tmp_path) as processes:
+@pytest.mark.parametrize("store", HTTP_CALL_LIMITS)
+def test_round_trips_of_an_idempotent_request(store: str, tmp_path: Path) -> None:
+    with Relay(STORES[store].patient_url) as relay, Processes(tmp_path) as processes:
         server = processes.serve(f"--timeout={TIMEOUT // 2}s", store=relay.url)
         trips = RoundTrips(relay)
 
+        def count_first(key: str, headers: Mapping[str, str]) -> int:
+            before = trips.count
+            lease = api.acquire(server, key, headers, idempotent=True)
+            api.expect(api.release(server, lease, {"result": 17}), 204)
+            return trips.count - before
+
+        def count_repeat(key: str) -> int:
+            before = trips.count
+            assert api.refused(server, key, "done", idempotent=True)["result"] == 17
+            return trips.count - before
+
         def sample() -> Counts:
             key = f"charge:{uuid.uuid4()}"
-            before = trips.count
-            lease = api.acquire(server, key, idempotent=True)
-            api.expect(api.release(server, lease, {"result": 17}), 204)
-            after_first = trips.count
-            assert api.refused(server, key, "done", idempotent=True)["result"] == 17
-            return {"first": after_first - before, "repeat": trips.count - after_first}
+            return {
+                "first": count_first(key, {}),
+                "repeat": count_repeat(key),
+                "first with Idempotency-Key": count_first(f"{key}:other", {"Idempotency-Key": str(uuid.uuid4())}),
+            }
 
-        assert_within(HTTP_CALL_LIMITS, sample)
+        assert_within(HTTP_CALL_LIMITS[store], sample)
+
+
+def test_an_idempotent_request_still_writes_its_tombstone(tmp_path: Path) -> None:
+    url = STORES["redis"].url
+    key = f"charge:{uuid.uuid4()}"
+    with Processes(tmp_path) as processes, redis.Redis.from_url(url, socket_timeout=TIMEOUT) as store:
+        api.acquire(processes.serve(store=STORES["redis"].patient_url), key, idempotent=True)
+        [tombstone] = store.scan_iter(f"*{key}*:x:*")
+        assert store.pttl(tombstone) > api.LONG_MS

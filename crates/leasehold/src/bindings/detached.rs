@@ -10,13 +10,14 @@ use futures_util::FutureExt as _;
 use futures_util::future::{Either, select};
 pub use leasehold_core::ClaimId;
 use leasehold_core::{
-    Entry, Error, LockName, Lost, LostReason, Note, Owner, ReleaseMode, Renew, Result, Token, Unsupported,
+    Entry, Error, LockName, Lost, LostReason, Marker, MarkerOutcome, Note, Owner, ReleaseMode, Renew, Result,
+    Token, Unsupported,
 };
 use tokio::sync::watch;
 
 use crate::client::Leasehold;
-use crate::engine::claim::is_full;
-use crate::engine::ops::renew;
+use crate::engine::claim::{Record, is_full};
+use crate::engine::ops::{combined, renew, transfer};
 pub use crate::engine::options::Validity;
 use crate::engine::options::{AcquireOptions, DetachedOptions, Sharing};
 use crate::engine::state::renewal::Report;
@@ -85,11 +86,32 @@ pub struct Detached {
     lease: Lease,
     reports: watch::Receiver<Report>,
     sharing: Option<Sharing>,
+    origin: Origin,
     /// For how long an earlier request with the same id has held it.
     pub held_for: Option<Duration>,
 }
 
+/// How the claim of a lease was sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// With its tombstone, and perhaps more than once.
+    Ordinary,
+    /// In a combined request, which writes no tombstone.
+    Combined,
+    /// In one combined request and no other. It has been persisted since.
+    Settled,
+}
+
 impl Detached {
+    fn new(mut lease: Lease, id: Option<SharedId>, origin: Origin) -> Result<Self> {
+        lease.keeps_on_drop = id.is_some();
+        // Its holder chooses the cooldown when it releases the lease.
+        lease.shared().mark_unused();
+        let reports = lease.shared().reports().ok_or_else(errors::client_closed)?.subscribe();
+        let held_for = id.and_then(|id| id.held_for);
+        Ok(Self { lease, reports, sharing: id.map(|id| id.sharing), origin, held_for })
+    }
+
     /// Returns the secret with which the lease is renewed and released.
     #[must_use]
     pub fn id(&self) -> ClaimId {
@@ -113,8 +135,18 @@ impl Detached {
         self.lease.check().map(drop)
     }
 
+    /// Returns whether no copy of its claim can reach the store any more, so that [`mark_and_release`] may end it. That
+    /// is known once it has been [handed out](Self::hand_out).
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        self.origin == Origin::Settled
+    }
+
     /// Ensures that the lease is valid and has had its full TTL, just before its holder is told of it.
     pub async fn hand_out(&mut self) -> Result<Validity> {
+        if self.origin == Origin::Combined {
+            self.origin = self.persist().await?;
+        }
         match self.sharing {
             None => revalidate(&[&self.lease]).await?,
             Some(Sharing::New | Sharing::Listed) if !is_full(self.validity().ttl, self.lease.ttl()) => {
@@ -129,6 +161,21 @@ impl Detached {
         self.lease.check()?;
         self.lease.keeps_on_drop = true;
         Ok(self.reports.borrow_and_update().validity)
+    }
+
+    /// Writes the tombstone that a combined claim went without, and returns the origin from then on.
+    async fn persist(&self) -> Result<Origin> {
+        let lease = self.lease.shared().clone();
+        let persist = move |engine: Rc<Engine>| {
+            async move {
+                let record = engine.watchdog.update(&lease, |renewal| renewal.record);
+                // The lease is valid anyway, and dropping it tries again.
+                drop(transfer::persist(&engine, &lease).await);
+                if record == Some(Record::Fresh) { Origin::Settled } else { Origin::Ordinary }
+            }
+            .boxed_local()
+        };
+        self.lease.client().on_engine(persist).await
     }
 
     /// Waits for the result of the next renewal. After any error but `Error::Lost`, the watchdog tries again.
@@ -166,12 +213,23 @@ async fn claim(Request { name: _, lock, owner, wait, id }: Request<'_>) -> Resul
     let options =
         Arc::new(AcquireOptions { detached: Some(Box::new(detached)), ..lock.options(wait.is_none())? });
     let check = wait.and(lock.marker_check.clone());
-    let mut lease = Acquire::new(lock.client().clone(), options, wait, true).checking(check).one().await?;
-    lease.keeps_on_drop = id.is_some();
-    // Its holder chooses the cooldown when it releases the lease.
-    lease.shared().mark_unused();
-    let reports = lease.shared().reports().ok_or_else(errors::client_closed)?.subscribe();
-    Ok(Detached { lease, reports, sharing: id.map(|id| id.sharing), held_for })
+    let lease = Acquire::new(lock.client().clone(), options, wait, true).checking(check).one().await?;
+    Detached::new(lease, id, Origin::Ordinary)
+}
+
+/// Tries a job's lock once, in the request that also reads its marker. `None` means that the marker exists, or that the
+/// caller must go on with [`acquire`].
+///
+/// Such a claim cannot have a shared id, because the store need not check whether that id is spent.
+pub async fn claim_at_once(lock: &Lock, owner: &Arc<Owner>) -> Result<Option<Detached>> {
+    let Some(check) = lock.marker_check.clone() else { return Ok(None) };
+    let detached = DetachedOptions { owner: owner.clone(), id: None, may_repeat_claim: false };
+    let options = Arc::new(AcquireOptions { detached: Some(Box::new(detached)), ..lock.options(true)? });
+    match Acquire::new(lock.client().clone(), options, None, false).checking(Some(check)).one().await {
+        Ok(lease) => Detached::new(lease, None, Origin::Combined).map(Some),
+        Err(Error::Busy(_) | Error::TimedOut { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// Returns how many requests for a lock wait in this client, without a claim in the store.
@@ -186,6 +244,16 @@ pub async fn find(client: &Leasehold, name: &LockName, id: ClaimId) -> Result<Op
     Ok(client.inspect(name).await?.holders.into_iter().find(|holder| holder.id == id))
 }
 
+/// Returns the entry of the lease with this id, or `Error::Lost`. It is renewed only if it seems to have expired, which a
+/// store without a clock cannot tell for sure.
+pub async fn find_held(client: &Leasehold, name: &LockName, id: ClaimId) -> Result<Entry> {
+    let entry = find(client, name, id).await?.ok_or_else(forgotten)?;
+    if entry.has_expired() {
+        renew_entry(client, name, &entry).await?;
+    }
+    Ok(entry)
+}
+
 /// Renews the lease with this id, for the TTL that the store has for it. Also returns its entry before the renewal. A
 /// lease that is older than `max_hold` is lost, and no validity reaches beyond that.
 pub async fn renew(
@@ -194,18 +262,43 @@ pub async fn renew(
     id: ClaimId,
     max_hold: Option<Duration>,
 ) -> Result<(Entry, Validity)> {
-    let lost = || Lost::new(LostReason::StoreForgot);
-    let entry = find(client, name, id).await?.ok_or_else(lost)?;
+    let entry = find(client, name, id).await?.ok_or_else(forgotten)?;
     if max_hold.is_some_and(|limit| entry.age >= limit) {
         return Err(Lost::new(LostReason::HeldTooLong).into());
     }
-    let LeaseTicket { claim, tenure, .. } =
-        LeaseTicket::of(&name.within(&client.namespace)?, &entry).ok_or_else(lost)?;
-    let request = Renew { claim: Arc::new(claim), tenure, renewals: 0 };
-    let send = move |engine: Rc<Engine>| async move { renew::now(&engine, &request).await }.boxed_local();
-    let mut validity = client.client.on_engine(send).await??;
+    let mut validity = renew_entry(client, name, &entry).await?;
     validity.ttl = max_hold.map_or(validity.ttl, |limit| validity.ttl.min(limit.saturating_sub(entry.age)));
     Ok((entry, validity))
+}
+
+async fn renew_entry(client: &Leasehold, name: &LockName, entry: &Entry) -> Result<Validity> {
+    let LeaseTicket { claim, tenure, .. } =
+        LeaseTicket::of(&name.within(&client.namespace)?, entry).ok_or_else(forgotten)?;
+    let request = Renew { claim: Arc::new(claim), tenure, renewals: 0 };
+    let send = move |engine: Rc<Engine>| async move { renew::now(&engine, &request).await }.boxed_local();
+    client.client.on_engine(send).await?
+}
+
+fn forgotten() -> Lost {
+    Lost::new(LostReason::StoreForgot)
+}
+
+/// Writes a marker of a lock, whatever has become of the [settled](Detached::is_settled) lease with this id, and releases
+/// that lease in the same request if that is simple. Returns the marker's outcome and whether the lease was released, or
+/// `None` if the store needs separate requests.
+pub async fn mark_and_release(
+    client: &Leasehold,
+    marker: Marker,
+    id: ClaimId,
+) -> Result<Option<(MarkerOutcome, bool)>> {
+    let send = move |engine: Rc<Engine>| {
+        async move {
+            let Some(store) = engine.store.combined() else { return Ok(None) };
+            combined::send_release(&engine, store, &marker, id).await.map(Some)
+        }
+        .boxed_local()
+    };
+    client.client.on_engine(send).await?
 }
 
 /// Releases the lease with this id, even if the future is never polled. The result is `Error::Lost` if it had ended.

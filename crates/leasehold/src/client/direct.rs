@@ -75,7 +75,7 @@ impl Client {
             && options.max_hold.is_none()
             && options.lock_delay == LockDelay::NONE;
         let is_allowed = match waiter.combined_check() {
-            Some(_) => options.allows_fresh_claim() && self.may_combine_directly(),
+            Some(_) => options.allows_combined_claim() && self.may_combine_directly(),
             None => options.allows_direct_claim(),
         };
         if !can_block || !is_plain || !is_allowed || waiter.is_set() {

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryFutureExt as _;
+use futures_util::future::try_join;
 use leasehold::bindings::detached::{self, Detached, SharedId, Validity};
 use leasehold::config::exact;
 use leasehold::jobs::{
@@ -56,9 +58,9 @@ impl Leases {
             Some(id) => Some(Box::pin(SharedId::find(&self.client, &request.name, id)).await?),
             None => None,
         };
-        let claim = ClientsClaim { leases: self, request, id };
+        let claim = ClientsClaim { leases: self, request, id, was_paused: false };
         if let Some(job) = &request.job {
-            return Box::pin(self.begin_job(&claim, Requested::new(job.clone()))).await;
+            return Box::pin(self.begin_job(claim, Requested::new(job.clone()))).await;
         }
         loop {
             let problem = match claim.without_job().await {
@@ -71,7 +73,7 @@ impl Leases {
         }
     }
 
-    async fn begin_job(&self, claim: &ClientsClaim<'_>, mut run: Requested) -> Result<Acquired> {
+    async fn begin_job(&self, mut claim: ClientsClaim<'_>, mut run: Requested) -> Result<Acquired> {
         let request = claim.request;
         let conditions = Conditions {
             may_stay: request.stands_by() || request.awaits_retry,
@@ -79,7 +81,7 @@ impl Leases {
             ..Conditions::new(request.received, request.ttl)
         };
         loop {
-            let (skipped, cause) = match run.begin(&self.client, claim, conditions).await {
+            let (skipped, cause) = match run.begin(&self.client, &claim, conditions).await {
                 Begun::Skipped(skipped, cause) => (skipped, cause),
                 Begun::Started(started, lease) => {
                     let acquired = self.acquired(request, lease, Some(&started));
@@ -94,6 +96,7 @@ impl Leases {
                 Box::pin(self.record_skip(request, skipped, &cause, &problem)).await;
                 return Err(problem);
             }
+            claim.was_paused = true;
             run = skipped.again();
         }
     }
@@ -115,7 +118,7 @@ impl Leases {
             id: lease.id(),
             token: lease.token(),
             job: run.map(|run| Box::new(SavedAttempt::of(run))),
-            idempotent: request.idempotent.clone(),
+            idempotent: request.idempotent.as_ref().map(|call| call.granted(&request.owner, &lease)),
             lock: run.map(|_| lock_digest(&self.client, &request.name)),
         };
         Acquired {
@@ -178,6 +181,8 @@ struct ClientsClaim<'a> {
     request: &'a Request,
     /// Set if the request has an `Idempotency-Key`.
     id: Option<SharedId>,
+    /// Whether it has met a pause, and waits for that to end.
+    was_paused: bool,
 }
 
 impl ClientsClaim<'_> {
@@ -206,7 +211,7 @@ impl ClientsClaim<'_> {
     }
 
     async fn acquire(&self, lock: &Lock) -> Result<Detached, Halt<Problem>> {
-        let Self { leases, request, id } = *self;
+        let Self { leases, request, id, was_paused: _ } = *self;
         let Request { name, owner, .. } = request;
         let left = request.received.after(request.wait).since(leases.client.clock().now());
         let wait = if request.stands_by() { Duration::ZERO } else { left };
@@ -218,6 +223,16 @@ impl ClientsClaim<'_> {
         Box::pin(leases.check_not_capped(request, &lease)).await.map_err(Halt::Stop)?;
         Ok(lease)
     }
+
+    /// Reads the pauses in the same round trip as `requests`. A pause outranks their result, which is then dropped.
+    async fn unless_paused<T>(
+        &self,
+        requests: impl Future<Output = leasehold::Result<T>>,
+    ) -> Result<T, Halt<Problem>> {
+        let check = self.leases.check_pause(self.request).map_err(Halt::Stop);
+        let ((), result) = Box::pin(try_join(check, requests.map_err(Halt::Error))).await?;
+        Ok(result)
+    }
 }
 
 impl Claimant for ClientsClaim<'_> {
@@ -226,6 +241,15 @@ impl Claimant for ClientsClaim<'_> {
 
     async fn take_lease(&self, terms: &Terms<'_>) -> Result<Detached, Halt<Problem>> {
         self.acquire(&terms.apply_to(self.request.lock.clone())).await
+    }
+
+    async fn claim_at_once(&self, terms: &Terms<'_>) -> Result<Option<Detached>, Halt<Problem>> {
+        // A request that waits for the end of a pause would take and release the lock each time that it looks.
+        if self.id.is_some() || self.was_paused {
+            return Ok(None);
+        }
+        let lock = terms.apply_to(self.request.lock.clone());
+        self.unless_paused(detached::claim_at_once(&lock, &self.request.owner)).await
     }
 
     /// The client repeats its own request, so no write is retried.
@@ -271,7 +295,7 @@ impl Claimant for ClientsClaim<'_> {
     ) -> Result<T, Halt<Problem>> {
         // A standby reads the pauses itself.
         if phase == Phase::Watch && !self.request.stands_by() {
-            Box::pin(self.leases.check_pause(self.request)).await.map_err(Halt::Stop)?;
+            return self.unless_paused(requests).await;
         }
         Ok(requests.await?)
     }

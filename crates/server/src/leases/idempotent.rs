@@ -1,31 +1,46 @@
 //! Takes the library's steps of an idempotent call for a lease that only the store knows.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use leasehold::bindings::detached;
+use leasehold::bindings::detached::{self, Detached};
+use leasehold::bindings::timeout_of;
 use leasehold::config::exact;
 use leasehold::jobs::idempotent::stored::{Missing, Replay, Stored, Value};
 use leasehold::jobs::idempotent::{Fingerprint, job_options};
-use leasehold::jobs::{FinishedRun, JobSettings, RunEnd, Runner, Warning, WorkResult};
+use leasehold::jobs::{FinishedRun, HeldLease, JobSettings, RunEnd, Runner, Warning, WorkResult};
 use leasehold::markers::token_of;
-use leasehold::{Code, Error, LockName, Marker, Owner};
+use leasehold::{Code, Error, LockName, Marker, MarkerOutcome, Owner};
 use leasehold_query::format::host_of;
 use serde::{Deserialize, Serialize};
 
 use super::Leases;
 use super::handle::Handle;
-use super::job::ClientsLease;
-use super::request::{AcquireOptions, Request, duration};
+use super::request::{AcquireOptions, Request, duration, parse_label};
 use crate::problem::{Problem, Result};
 
 /// What an idempotent acquire has besides its job. The lease's handle carries it to the release.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Idempotent {
     fingerprint: Option<Fingerprint>,
+    /// The host that holds the lease. The marker names it, and the release need not ask the store.
+    holder: Option<String>,
+    /// Whether the request that stores the result may release the lease too.
+    is_settled: bool,
 }
 
 impl Idempotent {
+    /// Adds what the release needs to know of the lease.
+    pub(super) fn granted(&self, owner: &Owner, lease: &Detached) -> Self {
+        Self {
+            fingerprint: self.fingerprint.clone(),
+            holder: Some(owner.host.clone()),
+            is_settled: lease.is_settled(),
+        }
+    }
+
     /// Returns what tells this request from others with its key. It is empty without a fingerprint.
     pub(super) fn content(&self) -> Vec<u8> {
         self.fingerprint.as_ref().and_then(|hash| serde_json::to_vec(hash).ok()).unwrap_or_default()
@@ -68,7 +83,8 @@ impl Leases {
         settings.check().map_err(Error::from)?;
         let fingerprint =
             options.fingerprint.map(|text| Fingerprint::new(request.name.as_str(), text.as_bytes()));
-        Ok(request.into_idempotent(settings, Idempotent { fingerprint }, &self.client))
+        let call = Idempotent { fingerprint, ..Idempotent::default() };
+        Ok(request.into_idempotent(settings, call, &self.client))
     }
 
     /// Marks the key as done with this value, even if the lease has ended, and releases the lease. Returns why later
@@ -82,20 +98,21 @@ impl Leases {
     ) -> Result<Option<Missing>> {
         let client = &self.client;
         let (saved, spec) = self.restore(name, handle)?;
-        // The renewal keeps the lease while the marker is written.
-        let entry = match detached::renew(client, name, handle.id, None).await {
-            Ok((entry, _)) => Some(entry),
-            Err(Error::Lost(_)) => None,
-            Err(error) => return Err(error.into()),
-        };
-        let owner = entry.as_ref().map_or(caller, |entry| &entry.owner);
-        let runner =
-            Runner { owner: Arc::new(owner.clone()), token: handle.token, retry_for: Duration::ZERO };
+        let Idempotent { fingerprint, holder, is_settled } = handle.idempotent.clone().unwrap_or_default();
+        let mut owner = caller.clone();
+        if let Some(holder) = holder
+            && let Ok(host) = parse_label("holder", &holder)
+        {
+            owner.host = host;
+        }
+        // The marker is the first request of this release, and may meet a connection that has been closed.
+        let runner = Runner { owner: Arc::new(owner), token: handle.token, retry_for: timeout_of(client) };
         let run = saved.resume(spec, client, runner)?;
-        let stored = Stored::new(handle.idempotent.as_ref().and_then(|call| call.fingerprint.clone()), value);
-        let took = entry.as_ref().map_or(Duration::ZERO, |entry| entry.age);
-        let end = RunEnd { remembered: stored.text(), ..RunEnd::new(WorkResult::Succeeded, took) };
-        let lease = ClientsLease { leases: self, name, handle, is_gone: false };
+        let stored = Stored::new(fingerprint, value);
+        // A call has no record and no cooldown, so nothing depends on how long it took.
+        let end = RunEnd { remembered: stored.text(), ..RunEnd::new(WorkResult::Succeeded, Duration::ZERO) };
+        let lease =
+            CallsLease { leases: self, name, handle, is_settled, is_released: AtomicBool::new(false) };
         // Once the result is stored, a lease that cannot be released keeps nobody waiting for longer than its TTL.
         let FinishedRun { marked, warning, .. } = run.finish(client, &end, &lease).await;
         marked?;
@@ -116,5 +133,41 @@ impl Leases {
                 Ok(stored.missing().or(is_refused.then_some(Missing::NoRoom)))
             }
         }
+    }
+}
+
+/// The lease of a call whose result is being stored. It may have ended.
+struct CallsLease<'a> {
+    leases: &'a Leases,
+    name: &'a LockName,
+    handle: &'a Handle,
+    is_settled: bool,
+    /// Whether the request with the marker has released it.
+    is_released: AtomicBool,
+}
+
+impl HeldLease for CallsLease<'_> {
+    async fn release_with(&self, cooldown: Option<(Duration, String)>) -> leasehold::Result<()> {
+        if self.is_released.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        self.leases.release_claim(self.name, self.handle, cooldown).await
+    }
+
+    async fn mark_and_release(&self, marker: Marker) -> Option<leasehold::Result<MarkerOutcome>> {
+        if !self.is_settled {
+            return None;
+        }
+        let sent =
+            detached::mark_and_release(&self.leases.client, marker, self.handle.id).await.transpose()?;
+        if let Ok((_, true)) = sent {
+            self.is_released.store(true, Ordering::Relaxed);
+            self.leases.stats.released(self.name, self.handle.token, &Ok(()));
+        }
+        Some(sent.map(|(outcome, _)| outcome))
+    }
+
+    fn is_release_repeated(&self) -> bool {
+        true
     }
 }

@@ -144,9 +144,15 @@ impl Leases {
     ) -> Result<()> {
         let client = &self.client;
         let (saved, spec) = self.restore(name, handle)?;
-        // The renewal proves that the lease is held, and keeps it while the marker is written.
-        let (owner, token, age, gone) = match detached::renew(client, name, handle.id, None).await {
-            Ok((entry, _)) => (entry.owner, entry.token.unwrap_or(handle.token), entry.age, None),
+        let held = if spec.slot().is_some() {
+            // The renewal proves that the lease is held, and keeps it while the marker is written.
+            detached::renew(client, name, handle.id, None).await.map(|(entry, _)| entry)
+        } else {
+            // Nothing is written before the release.
+            detached::find_held(client, name, handle.id).await
+        };
+        let (owner, token, age, gone) = match held {
+            Ok(entry) => (entry.owner, entry.token.unwrap_or(handle.token), entry.age, None),
             Err(error) => {
                 self.stats.released(name, handle.token, &Err(error.clone()));
                 let may_be_late = work == WorkResult::Succeeded && matches!(error, Error::Lost(_));
@@ -248,12 +254,12 @@ fn is_job(spec: &RunSpec) -> bool {
 }
 
 /// The lease of a client whose run is being finished.
-pub(super) struct ClientsLease<'a> {
-    pub(super) leases: &'a Leases,
-    pub(super) name: &'a LockName,
-    pub(super) handle: &'a Handle,
+struct ClientsLease<'a> {
+    leases: &'a Leases,
+    name: &'a LockName,
+    handle: &'a Handle,
     /// Whether it is known to have ended.
-    pub(super) is_gone: bool,
+    is_gone: bool,
 }
 
 impl HeldLease for ClientsLease<'_> {

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use leasehold_core::{
-    BootTime, Busy, Claim, Combined, Error, LockName, Lost, LostReason, Marker, MarkerOutcome, Op, Release,
-    ReleaseMode, Renew, Result, State, UnlessMarked,
+    BootTime, Busy, Claim, ClaimId, Combined, Error, LockName, Lost, LostReason, Marker, MarkerOutcome, Op,
+    Release, ReleaseMode, Renew, Result, State, UnlessMarked,
 };
 use tokio::sync::oneshot;
 
@@ -27,7 +27,7 @@ use crate::engine::state::LeaseInner;
 /// if the request has found the marker or was declined.
 pub(super) async fn claim(engine: &Engine, waiter: &Admitted, check: &MarkerCheck) -> Option<FirstAttempt> {
     let options = waiter.options();
-    let is_simple = options.allows_fresh_claim() && !acquire::may_follow_release(engine, waiter);
+    let is_simple = options.allows_combined_claim() && !acquire::may_follow_release(engine, waiter);
     let busy = || busy(&options.name);
     let (Some(store), Ok(claim)) =
         (engine.store.combined().filter(|_| is_simple), acquire::new_claim(engine, options))
@@ -148,9 +148,7 @@ pub(crate) fn release_ended(
             let response = if let Some(response) = first {
                 response
             } else {
-                let request = store.mark_and_release(&marker, ending.renewal.claim_id);
-                let request = engine.call(Op::Release, Some(&marker.name), engine.shared.timeout, request);
-                engine.in_turn(Urgency::Result, request).await
+                send_release(&engine, store, &marker, ending.renewal.claim_id).await
             };
             drop(marked.send(response.clone().map(|(outcome, _)| outcome)));
             match response {
@@ -171,6 +169,18 @@ pub(crate) fn release_ended(
         let first = (is_released == Some(true)).then_some(Ok(Release::Released));
         ending.send(&engine, ReleaseMode::Open, first, Some(released));
     });
+}
+
+/// Sends a marker together with the release of a settled lease. Also returns whether the store has released it.
+pub(crate) async fn send_release(
+    engine: &Engine,
+    store: &dyn Combined,
+    marker: &Marker,
+    id: ClaimId,
+) -> Result<(MarkerOutcome, bool)> {
+    let request = store.mark_and_release(marker, id);
+    let request = engine.call(Op::Release, Some(&marker.name), engine.shared.timeout, request);
+    engine.in_turn(Urgency::Result, request).await
 }
 
 /// Renews the claim of a lease that has ended, for as long as the store has it.

@@ -108,8 +108,7 @@ impl<C: Claimant> Driver<'_, C> {
         }
         let marker_check = self.standby.spec.marker_check(client);
         let terms = Terms { wait: None, marker_check, inquiry: &self.inquiry };
-        let lease =
-            claimant.claim_at_once(&terms).await.map_err(|error| Cause::Failed(Phase::Claim, error))?;
+        let lease = claimant.claim_at_once(&terms).await.map_err(|halt| Cause::of(Phase::Claim, halt))?;
         let finding = terms.marker_check.as_deref().and_then(MarkerCheck::take);
         match (lease, finding) {
             (Some(lease), Some(Finding::Unmarked(token))) if token == claimant.grant(&lease).runner.token => {

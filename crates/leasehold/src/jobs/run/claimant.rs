@@ -24,7 +24,10 @@ pub trait Claimant {
     fn take_lease(&self, terms: &Terms<'_>) -> impl Future<Output = Result<Self::Lease, Halt<Self::Stop>>>;
 
     /// Tries the lock once, in the request that also reads the marker. `None` leads to the separate requests.
-    fn claim_at_once(&self, _terms: &Terms<'_>) -> impl Future<Output = Result<Option<Self::Lease>>> {
+    fn claim_at_once(
+        &self,
+        _terms: &Terms<'_>,
+    ) -> impl Future<Output = Result<Option<Self::Lease>, Halt<Self::Stop>>> {
         async { Ok(None) }
     }
 

@@ -113,7 +113,7 @@ impl Claimant for LockClaimant<'_> {
         }
     }
 
-    async fn claim_at_once(&self, terms: &Terms<'_>) -> Result<Option<Vec<Lease>>> {
+    async fn claim_at_once(&self, terms: &Terms<'_>) -> Result<Option<Vec<Lease>>, Halt<Never>> {
         let lock = terms.apply_to(self.lock.clone());
         if lock.marker_check.is_none() {
             return Ok(None);
