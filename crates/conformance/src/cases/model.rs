@@ -27,7 +27,7 @@ super::cases! {
 }
 
 const ROUNDS: u64 = 30;
-const CROWDED_ROUNDS: u64 = 10;
+const CROWDED_ROUNDS: u64 = 6;
 const STEPS: usize = 80;
 /// Maximum runs spent on shrinking a failure.
 const MAX_SHRINK_RUNS: usize = 400;

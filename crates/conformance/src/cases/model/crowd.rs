@@ -19,7 +19,7 @@ pub(super) fn generate_crowded(seed: u64, steps: usize, capabilities: &Capabilit
         if let Step::Submit { slot: _, params } = step {
             params.name = "a";
             if opening.len() < SLOTS {
-                let params = ClaimParams { lock_mode: usual, ..params.clone() };
+                let params = ClaimParams { lock_mode: usual, late: false, ..params.clone() };
                 opening.push(Step::Submit { slot: opening.len(), params });
             }
             params.lock_mode = if rng.u8(..3) == 0 { rare[rng.usize(..rare.len())] } else { usual };
