@@ -6,12 +6,14 @@ import decimal
 import enum
 import ipaddress
 import json
+import operator
 import pathlib
 import uuid
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from leasehold import _native
+from leasehold import _copies, _native
+from leasehold._per_class import SCALARS, PerClass, unchanged
 
 NOT_GIVEN = object()
 """The content of a call without the option, which matches every request."""
@@ -19,6 +21,7 @@ NOT_GIVEN = object()
 _TEXTUAL = (uuid.UUID, datetime.date, datetime.time)
 _ADDRESSES = (ipaddress.IPv4Address, ipaddress.IPv6Address, ipaddress.IPv4Network, ipaddress.IPv6Network)
 _LONGEST_PLAIN_EXPONENT = 1000
+_KNOWN = dict.fromkeys(SCALARS, unchanged)
 
 
 def of(content: object) -> tuple[bytes | None, bytes | None]:
@@ -29,12 +32,14 @@ def of(content: object) -> tuple[bytes | None, bytes | None]:
         return _native.ABSENT_FINGERPRINT, None
     if isinstance(content, bytes | bytearray):
         return bytes(content), None
-    normalizer = _Normalizer()
     try:
         released = _encode(str(content) if isinstance(content, decimal.Decimal | uuid.UUID) else content)
     except TypeError:
-        canonical = _encode(normalizer.convert(content))
+        canonical = _encode(_Normalizer().convert(content))
         return canonical, canonical
+    if _copies.is_plain(content):
+        return released, None
+    normalizer = _Normalizer()
     normal = normalizer.convert(content)
     # Without one, plain data still matches its equal in another type or language.
     return released, _encode(normal) if normalizer.is_needed else None
@@ -82,38 +87,65 @@ class _Normalizer:
     def __init__(self) -> None:
         self.is_needed = False
         """Whether a value has several spellings, or has parts that `json.dumps` leaves out."""
+        self._converters = PerClass(self._converter_for, _KNOWN)
 
-    def convert(self, value: Any) -> object:
-        if value is None or isinstance(value, str | int | float):
-            return value
-        if isinstance(value, list | tuple):
-            return [self.convert(each) for each in value]
-        if isinstance(value, set | frozenset):
-            return sorted(_sorted_json(self.convert(each)) for each in value)
+    def convert(self, value: object) -> object:
+        return self._converters[type(value)](value)
+
+    def _converter_for(self, value: object) -> Callable[[Any], object]:
+        if isinstance(value, (str, int, float)):
+            return unchanged
+        if isinstance(value, (list, tuple)):
+            return self._sequence
+        if isinstance(value, (set, frozenset)):
+            return self._set
         if isinstance(value, Mapping):
-            return self._mapping(value)
+            return self._mapping
         if isinstance(value, decimal.Decimal):
-            self.is_needed = True
-            return _decimal_text(value)
-        if isinstance(value, datetime.datetime) and value.utcoffset() is not None:
-            self.is_needed = True
-            # Unlike `astimezone`, this cannot overflow.
-            elapsed = value - datetime.datetime.fromtimestamp(0, datetime.UTC)
-            return {"microseconds": elapsed // datetime.timedelta(microseconds=1)}
-        if isinstance(value, bytes | bytearray):
-            return value.hex()
+            return self._decimal
+        if isinstance(value, datetime.datetime):
+            return self._time
+        if isinstance(value, (bytes, bytearray)):
+            return operator.methodcaller("hex")
         if isinstance(value, (datetime.timedelta, pathlib.PurePath, *_ADDRESSES)):
-            return str(value)
+            return str
+        return self._object
+
+    def _sequence(self, items: Iterable[object]) -> object:
+        return [self._converters[type(each)](each) for each in items]
+
+    def _set(self, items: Iterable[object]) -> object:
+        return sorted(_sorted_json(self.convert(each)) for each in items)
+
+    def _decimal(self, number: decimal.Decimal) -> object:
+        self.is_needed = True
+        return _decimal_text(number)
+
+    def _time(self, time: datetime.datetime) -> object:
+        if time.utcoffset() is None:
+            return self._object(time)
+        self.is_needed = True
+        # Unlike `astimezone`, this cannot overflow.
+        elapsed = time - datetime.datetime.fromtimestamp(0, datetime.UTC)
+        return {"microseconds": elapsed // datetime.timedelta(microseconds=1)}
+
+    def _object(self, value: object) -> object:
         # The text of a secret is the same for every value.
         if callable(reveal := getattr(value, "get_secret_value", None)):
             return self.convert(reveal())
         if callable(url := getattr(value, "unicode_string", None)):
             return url()
-        return self.convert(_as_data(value))
+        data = _as_data(value)
+        return self._converters[type(data)](data)
 
     def _mapping(self, value: Mapping[object, object]) -> object:
         # The forms and queries of Django, Werkzeug, Starlette and aiohttp show only one value of each key.
         values_of = getattr(value, "getlist", None) or getattr(value, "getall", None)
         self.is_needed |= values_of is not None
-        pairs = ((self.convert(key), self.convert(values_of(key) if values_of else value[key])) for key in value)
-        return {key if isinstance(key, str) else _sorted_json(key): each for key, each in pairs}
+        converters = self._converters
+        normal = {}
+        for key in value:
+            name = converters[type(key)](key)
+            each = values_of(key) if values_of else value[key]
+            normal[name if isinstance(name, str) else _sorted_json(name)] = converters[type(each)](each)
+        return normal
