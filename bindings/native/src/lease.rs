@@ -105,14 +105,18 @@ impl Acquired {
 }
 
 /// The result says whether there is a lease, and then describes it, or the outage that the caller may ignore.
+///
+/// `TRY` and `TRY_OR_FAIL` make one attempt, and do not look up the holder. A busy lock is a result of the first, and an
+/// error of the second.
 pub fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     let client = client::get(client)?;
     let description = read_description(&mut request);
     let mode = request.text();
     let wait = match (mode.as_str(), request.duration()) {
-        ("TRY", _) => Wait::Try,
+        ("TRY" | "TRY_OR_FAIL", _) => Wait::Try,
         (_, limit) => limit.map_or(Wait::Forever, Wait::Within),
     };
+    let is_busy_a_result = mode == "TRY";
     // A block that has taken turns with others adds how long that took, so that a timeout names the whole wait.
     // `LIMITED` also says that the limit is the machine's, because the program has set none.
     let is_default_limit = mode == "LIMITED";
@@ -124,20 +128,20 @@ pub fn acquire(client: Handle, mut request: Request<'_>) -> Result<Reply> {
     call::start(async move {
         let leases = if fails_open {
             match Box::pin(description.acquire_or_fail_open(&client, scope.as_ref(), wait)).await {
-                Ok(leasehold::Held::Lease(lease)) => Some(vec![lease]),
+                Ok(leasehold::Held::Lease(lease)) => Ok(vec![lease]),
                 Ok(leasehold::Held::Open(run)) => {
                     return Ok(convert::describe_error(Acquired::Unprotected.reply(), run.why(), ""));
                 }
-                Err(Error::Busy(_)) if matches!(wait, Wait::Try) => None,
-                Err(error) => return Err(with_whole_wait(error)),
+                Err(error) => Err(error),
             }
         } else {
-            description.acquire(&client, scope.as_ref(), wait).await.map_err(with_whole_wait)?
+            description.acquire(&client, scope.as_ref(), wait).await
         };
-        Ok(match leases {
-            Some(leases) => hold(Acquired::Lease.reply(), description.names(), leases, None).await,
-            None => Acquired::Busy.reply(),
-        })
+        match leases {
+            Ok(leases) => Ok(hold(Acquired::Lease.reply(), description.names(), leases, None).await),
+            Err(Error::Busy(_)) if is_busy_a_result => Ok(Acquired::Busy.reply()),
+            Err(error) => Err(with_whole_wait(error)),
+        }
     })
 }
 

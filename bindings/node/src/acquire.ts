@@ -35,6 +35,8 @@ export interface WantedLock {
 export interface Waiting {
   readonly wait: number | undefined;
   readonly signal: AbortSignal | undefined;
+  /** Set if the caller discards the error of a busy lock. One attempt then saves the request that names the holder. */
+  readonly ignoresHolder?: boolean | undefined;
   /** How long the caller has waited before this, which the error of a timeout includes. */
   readonly waited?: number;
   /** Set if `wait` is the limit that a transaction has given to a wait without one. The error of a timeout says so. */
@@ -75,9 +77,11 @@ export function describeLock(request: Request, { kind, names, permits = 0, optio
  */
 export async function acquire(connection: Connection, lock: WantedLock, waiting: Waiting): Promise<Reply> {
   const { identity, failsOpen = false } = lock;
-  const { wait, signal, waited, isDefaultLimit = false } = waiting;
+  const { wait, signal, waited, isDefaultLimit = false, ignoresHolder = false } = waiting;
   const request = describeLock(new Request(), lock);
-  if (isDefaultLimit) {
+  if (ignoresHolder && wait === 0) {
+    request.text("TRY_OR_FAIL").duration(wait);
+  } else if (isDefaultLimit) {
     request.text("LIMITED").duration(wait).duration(waited ?? 0);
   } else if (waited === undefined) {
     request.text("WAIT").duration(wait);

@@ -163,22 +163,15 @@ export class Lock {
    * work with `db`, an exclusive lock also stays held until that transaction has ended.
    */
   async acquire(options?: AcquireOptions): Promise<AcquiredLease> {
-    if (this.#description.target) {
-      throw databaseError("acquire() cannot tell when to commit the transaction of db", "use run(), or remove db");
-    }
     const { wait, signal } = input.parseOptions(options, "acquire", ACQUIRE_OPTIONS);
-    const held = await this.#hold({ wait, signal }, false);
-    if (held instanceof Block) {
-      return await acquireKept(held);
-    }
-    return new AcquiredLease(held, (operation) => held.end(operation, withoutCooldown()));
+    return await this.#acquire({ wait, signal });
   }
 
   /** Like `acquire`, but resolves to `undefined` if the lock is busy. */
   async tryAcquire(options?: AcquireOptions): Promise<AcquiredLease | undefined> {
     const { wait = 0, signal } = input.parseOptions(options, "tryAcquire", ACQUIRE_OPTIONS);
     try {
-      return await this.acquire({ wait, signal });
+      return await this.#acquire({ wait, signal, ignoresHolder: true });
     } catch (error) {
       if (error instanceof BusyError) {
         return undefined;
@@ -201,6 +194,17 @@ export class Lock {
     }
     const [name] = names as [string];
     return new FailOpenLock(new Lock(this.#connection, { ...this.#description, failsOpen: true }), name);
+  }
+
+  async #acquire(waiting: Waiting): Promise<AcquiredLease> {
+    if (this.#description.target) {
+      throw databaseError("acquire() cannot tell when to commit the transaction of db", "use run(), or remove db");
+    }
+    const held = await this.#hold(waiting, false);
+    if (held instanceof Block) {
+      return await acquireKept(held);
+    }
+    return new AcquiredLease(held, (operation) => held.end(operation, withoutCooldown()));
   }
 
   /** `given` is the application's own function, which warnings name. */
@@ -314,12 +318,12 @@ export class Lock {
     return value;
   }
 
-  #claim({ wait, signal }: Waiting, keepsAlive: boolean): Claim {
-    return { client: this.#connection, lock: this.#description, wait, signal, keepsAlive };
+  #claim({ wait, signal, ignoresHolder }: Waiting, keepsAlive: boolean): Claim {
+    return { client: this.#connection, lock: this.#description, wait, signal, ignoresHolder, keepsAlive };
   }
 
   /** Takes the lock in the store, even if a transaction of the caller keeps it. */
-  async #take({ wait, signal }: Waiting, keepsAlive: boolean): Promise<Grant> {
+  async #take({ wait, signal, ignoresHolder }: Waiting, keepsAlive: boolean): Promise<Grant> {
     const lock = this.#description;
     const isInTransaction = !lock.isUnrelated && openScopes().length > 0;
     const isInOtherScope = lock.identity?.isNested ?? false;
@@ -330,7 +334,7 @@ export class Lock {
     }
     const isDefaultLimit = limit !== wait && isInTransaction;
     try {
-      const reply = await acquire(this.#connection, lock, { wait: limit, signal, isDefaultLimit });
+      const reply = await acquire(this.#connection, lock, { wait: limit, signal, ignoresHolder, isDefaultLimit });
       const grant = Grant.read(reply, { signal, keepsAlive, isReentrant: lock.identity !== undefined });
       grant.deliver();
       return grant;

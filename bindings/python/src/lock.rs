@@ -60,7 +60,10 @@ impl Lock {
                     Held::Open(_) => None,
                 }
             } else {
-                description.acquire(client, scope, wait).await.map_err(with_whole_wait)?
+                match description.acquire(client, scope, wait).await {
+                    Err(leasehold::Error::Busy(_)) if matches!(wait, Wait::Try) => None,
+                    leases => Some(leases.map_err(with_whole_wait)?),
+                }
             };
             let holder = holder().await;
             Ok(leases.map(|leases| Lease::new(description.names(), leases, holder)))

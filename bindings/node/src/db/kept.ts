@@ -290,7 +290,8 @@ export class KeptLocks {
       noticeChange();
       const waited = performance.now() - started;
       const isDefaultLimit = wait !== undefined && entry.wait === undefined;
-      return await acquire(entry.client, lock, { wait, signal: waiting.signal, waited, isDefaultLimit });
+      const { client, ignoresHolder } = entry;
+      return await acquire(client, lock, { wait, signal: waiting.signal, ignoresHolder, waited, isDefaultLimit });
     } finally {
       stopFollowing();
       this.#waiters.delete(noticeChange);

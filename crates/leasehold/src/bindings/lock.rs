@@ -47,7 +47,7 @@ pub enum Wait {
     Forever,
     /// Up to this long. Zero makes one attempt, whose error names the holder.
     Within(Duration),
-    /// One attempt, which does not look up the holder.
+    /// One attempt, whose error does not name the holder. That saves a request.
     Try,
 }
 
@@ -69,14 +69,14 @@ pub(super) fn configure(lock: Lock, settings: &[Setting]) -> Lock {
     configured!(lock, settings)
 }
 
-/// Acquires a `Lock` or a `LockAll`.
+/// Acquires a `Lock`, a `LockAll` or a `FailOpenLock`.
 macro_rules! acquired {
     ($lock:expr, $wait:expr) => {
         match $wait {
-            Wait::Forever => $lock.acquire().await.map(Some),
-            Wait::Within(Duration::ZERO) => $lock.attempt().await.map(Some),
-            Wait::Within(wait) => $lock.acquire_within(wait).await.map(Some),
-            Wait::Try => $lock.try_acquire().await,
+            Wait::Forever => $lock.acquire().await,
+            Wait::Within(Duration::ZERO) => $lock.attempt().await,
+            Wait::Within(wait) => $lock.acquire_within(wait).await,
+            Wait::Try => $lock.attempt_without_holder().await,
         }
     };
 }
@@ -142,22 +142,17 @@ impl Description {
         if matches!(self.kind, Kind::Semaphore(_)) { Vec::new() } else { self.names.clone() }
     }
 
-    /// Returns one lease for each name, or `None` if [`Wait::Try`] finds the lock busy.
-    pub async fn acquire(
-        &self,
-        client: &Leasehold,
-        scope: Option<&Scope>,
-        wait: Wait,
-    ) -> Result<Option<Vec<Lease>>> {
+    /// Returns one lease for each name. A busy lock is an error, also for [`Wait::Try`].
+    pub async fn acquire(&self, client: &Leasehold, scope: Option<&Scope>, wait: Wait) -> Result<Vec<Lease>> {
         if self.kind == Kind::All {
             let locks = configured!(client.lock_all(&self.names), self.settings);
             return Box::pin(acquire_all(locks, wait)).await;
         }
         let lock = self.lock(client, scope);
-        Ok(acquired!(lock, wait)?.map(|lease| vec![lease]))
+        Ok(vec![acquired!(lock, wait)?])
     }
 
-    /// Acquires the lock as [`Lock::fail_open`] does. A busy lock is an error, also for [`Wait::Try`].
+    /// Acquires the lock as [`Lock::fail_open`] does.
     pub async fn acquire_or_fail_open(
         &self,
         client: &Leasehold,
@@ -169,16 +164,12 @@ impl Description {
             return Err(error.help("lock one name, or let the lock fail closed").into());
         }
         let lock = self.lock(client, scope).fail_open();
-        match wait {
-            Wait::Forever => lock.acquire().await,
-            Wait::Within(Duration::ZERO) | Wait::Try => lock.attempt().await,
-            Wait::Within(wait) => lock.acquire_within(wait).await,
-        }
+        acquired!(lock, wait)
     }
 }
 
-async fn acquire_all(lock: LockAll, wait: Wait) -> Result<Option<Vec<Lease>>> {
-    Ok(acquired!(lock, wait)?.map(LeaseSet::into_leases))
+async fn acquire_all(lock: LockAll, wait: Wait) -> Result<Vec<Lease>> {
+    acquired!(lock, wait).map(LeaseSet::into_leases)
 }
 
 /// Fails as an acquire would if the store does not support this lock, without making a request.

@@ -250,6 +250,11 @@ impl FailOpenLock {
         self.or_fail_open(guarded(&self.lock, self.lock.attempt()).await)
     }
 
+    /// Like [`attempt`](Self::attempt), but saves the request that identifies the holder.
+    pub(crate) async fn attempt_without_holder(&self) -> Result<Held> {
+        self.or_fail_open(guarded(&self.lock, self.lock.attempt_without_holder()).await)
+    }
+
     /// Like [`Lock::run`], but runs `work` without a lease if the store is unreachable.
     ///
     /// # Errors

@@ -254,7 +254,7 @@ impl LockAll {
     ///
     /// If the future is dropped, any leases that were granted are released in the background.
     pub async fn try_acquire(&self) -> Result<Option<LeaseSet>> {
-        match self.acquire_with(Purpose::Plain, WaitMode::Try { identify_holder: false }).await {
+        match self.attempt_without_holder().await {
             Ok(leases) => Ok(Some(leases)),
             Err(Error::Busy(_)) => Ok(None),
             Err(error) => Err(error),
@@ -273,6 +273,11 @@ impl LockAll {
     /// Same as [`try_acquire`](Self::try_acquire).
     pub async fn attempt(&self) -> Result<LeaseSet> {
         self.acquire_with(Purpose::Plain, WaitMode::Try { identify_holder: true }).await
+    }
+
+    /// Like [`attempt`](Self::attempt), but saves the request that identifies the holder.
+    pub(crate) async fn attempt_without_holder(&self) -> Result<LeaseSet> {
+        self.acquire_with(Purpose::Plain, WaitMode::Try { identify_holder: false }).await
     }
 
     /// Acquires all the locks, runs `work`, and releases them. If any lease is lost, `work` is cancelled by

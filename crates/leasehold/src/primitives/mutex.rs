@@ -436,7 +436,7 @@ impl Lock {
     ///
     /// If the future is dropped, any lease that was granted is released in the background.
     pub async fn try_acquire(&self) -> Result<Option<Lease>> {
-        match self.acquire_with(Purpose::Plain, None, true, false).await {
+        match self.attempt_without_holder().await {
             Ok(lease) => Ok(Some(lease)),
             Err(Error::Busy(_)) => Ok(None),
             Err(error) => Err(error),
@@ -454,6 +454,11 @@ impl Lock {
     /// Same as [`try_acquire`](Self::try_acquire).
     pub async fn attempt(&self) -> Result<Lease> {
         self.acquire_with(Purpose::Plain, None, true, true).await
+    }
+
+    /// Like [`attempt`](Self::attempt), but saves the request that identifies the holder.
+    pub(crate) async fn attempt_without_holder(&self) -> Result<Lease> {
+        self.acquire_with(Purpose::Plain, None, true, false).await
     }
 
     /// Acquires the lock, runs `work`, and releases the lock. If the lease is lost, `work` is cancelled by

@@ -40,7 +40,7 @@ pub struct LeasePair {
 /// How long an acquire waits.
 #[derive(Debug, Clone, Copy)]
 enum Wait {
-    Try,
+    Try { identify_holder: bool },
     Within(Duration),
     Forever,
 }
@@ -101,7 +101,7 @@ impl LockPair {
     ///
     /// Same as [`Lock::acquire`], for both locks.
     pub async fn attempt(&self) -> Result<LeasePair> {
-        self.acquire_with(Wait::Try).await
+        self.acquire_with(Wait::Try { identify_holder: true }).await
     }
 
     /// Acquires both locks if both are free, and returns `None` otherwise.
@@ -114,7 +114,7 @@ impl LockPair {
     ///
     /// Same as [`Lock::acquire`], for both locks.
     pub async fn try_acquire(&self) -> Result<Option<LeasePair>> {
-        match self.attempt().await {
+        match self.acquire_with(Wait::Try { identify_holder: false }).await {
             Ok(pair) => Ok(Some(pair)),
             Err(Error::Busy(_)) => Ok(None),
             Err(error) => Err(error),
@@ -269,7 +269,8 @@ impl Drop for Partial {
 
 async fn acquire_one(lock: &Lock, wait: Wait) -> Result<Lease> {
     match wait {
-        Wait::Try => lock.attempt().await,
+        Wait::Try { identify_holder: true } => lock.attempt().await,
+        Wait::Try { identify_holder: false } => lock.attempt_without_holder().await,
         Wait::Within(wait) => lock.acquire_within(wait).await,
         Wait::Forever => lock.acquire().await,
     }

@@ -1,14 +1,32 @@
-//! How many requests a handoff and the renewal of many leases take.
+//! How many requests a try, a handoff and the renewal of many leases take.
 
 use std::sync::Arc;
 
 use futures_util::future::join;
-use leasehold::Op;
 use leasehold::sim::Sim;
+use leasehold::{Error, Op};
 
 use crate::support::simulated::settle;
 use crate::support::spy::Spy;
 use crate::support::{ms, paused};
+
+#[tokio::test]
+async fn try_at_a_busy_lock_looks_up_the_holder_only_to_return_it() {
+    let sim = Sim::new();
+    let holder = sim.host("holder");
+    let client = sim.host("client");
+    let store = sim.faults(&client);
+    let _held = holder.lock("x").acquire().await.unwrap();
+    let pair = client.lock("x").and(client.lock("y"));
+    assert!(client.lock("x").try_acquire().await.unwrap().is_none());
+    assert_eq!(store.requests(Op::Claim), 1);
+    assert!(pair.try_acquire().await.unwrap().is_none());
+    assert_eq!(store.requests(Op::Claim), 2);
+    assert!(client.lock_all(["x", "y"]).try_acquire().await.unwrap().is_none());
+    assert_eq!(store.requests(Op::Inspect), 0);
+    assert!(matches!(pair.attempt().await, Err(Error::Busy(busy)) if busy.holder.is_some()));
+    assert_eq!(store.requests(Op::Inspect), 1);
+}
 
 #[tokio::test]
 async fn woken_waiter_has_its_full_ttl_without_a_renewal() {

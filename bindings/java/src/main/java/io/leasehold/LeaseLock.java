@@ -472,6 +472,10 @@ public final class LeaseLock {
         return new LeaseLock(client, target, changed);
     }
 
+    LeaseLock ignoringHolder() {
+        return with(options.ignoringHolder());
+    }
+
     LeaseLock withNames(List<String> names) {
         return new LeaseLock(client, new Target(target.kind(), names, target.permits()), options);
     }
@@ -512,7 +516,9 @@ public final class LeaseLock {
     private Call start(Mode mode, Duration wait, boolean failsOpen) {
         Request request = describe(new Request());
         Duration limit = waitLimit(mode, wait);
-        if (mode != Mode.TRY && wait == null && limit != null) {
+        if (options.withoutHolder() && Duration.ZERO.equals(wait)) {
+            request.text("TRY_OR_FAIL").duration(wait);
+        } else if (mode != Mode.TRY && wait == null && limit != null) {
             // The timeout then says where the limit comes from.
             request.text("LIMITED").duration(limit).duration(Duration.ZERO);
         } else {

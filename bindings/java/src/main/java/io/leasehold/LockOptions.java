@@ -11,39 +11,53 @@ record LockOptions(
         boolean fair,
         boolean interruptOnLoss,
         boolean releaseInBackground,
-        boolean withoutDb) {
-    static final LockOptions DEFAULTS = new LockOptions(null, null, null, null, false, false, false, false);
+        boolean withoutDb,
+        boolean withoutHolder) {
+    static final LockOptions DEFAULTS = new LockOptions(null, null, null, null, false, false, false, false, false);
 
     LockOptions withTtl(Duration value) {
-        return new LockOptions(value, maxHold, atLeast, note, fair, interruptOnLoss, releaseInBackground, withoutDb);
+        return new LockOptions(value, maxHold, atLeast, note, fair, interruptOnLoss, releaseInBackground, withoutDb,
+                withoutHolder);
     }
 
     LockOptions withMaxHold(Duration value) {
-        return new LockOptions(ttl, value, atLeast, note, fair, interruptOnLoss, releaseInBackground, withoutDb);
+        return new LockOptions(ttl, value, atLeast, note, fair, interruptOnLoss, releaseInBackground, withoutDb,
+                withoutHolder);
     }
 
     LockOptions withAtLeast(Duration value) {
-        return new LockOptions(ttl, maxHold, value, note, fair, interruptOnLoss, releaseInBackground, withoutDb);
+        return new LockOptions(ttl, maxHold, value, note, fair, interruptOnLoss, releaseInBackground, withoutDb,
+                withoutHolder);
     }
 
     LockOptions withNote(String value) {
-        return new LockOptions(ttl, maxHold, atLeast, value, fair, interruptOnLoss, releaseInBackground, withoutDb);
+        return new LockOptions(ttl, maxHold, atLeast, value, fair, interruptOnLoss, releaseInBackground, withoutDb,
+                withoutHolder);
     }
 
     LockOptions withFair() {
-        return new LockOptions(ttl, maxHold, atLeast, note, true, interruptOnLoss, releaseInBackground, withoutDb);
+        return new LockOptions(ttl, maxHold, atLeast, note, true, interruptOnLoss, releaseInBackground, withoutDb,
+                withoutHolder);
     }
 
     LockOptions withInterruptOnLoss() {
-        return new LockOptions(ttl, maxHold, atLeast, note, fair, true, releaseInBackground, withoutDb);
+        return new LockOptions(ttl, maxHold, atLeast, note, fair, true, releaseInBackground, withoutDb,
+                withoutHolder);
     }
 
     LockOptions withReleaseInBackground() {
-        return new LockOptions(ttl, maxHold, atLeast, note, fair, interruptOnLoss, true, withoutDb);
+        return new LockOptions(ttl, maxHold, atLeast, note, fair, interruptOnLoss, true, withoutDb,
+                withoutHolder);
     }
 
     LockOptions outsideTransactions() {
-        return new LockOptions(ttl, maxHold, atLeast, note, fair, interruptOnLoss, releaseInBackground, true);
+        return new LockOptions(ttl, maxHold, atLeast, note, fair, interruptOnLoss, releaseInBackground, true,
+                withoutHolder);
+    }
+
+    LockOptions ignoringHolder() {
+        return new LockOptions(ttl, maxHold, atLeast, note, fair, interruptOnLoss, releaseInBackground, withoutDb,
+                true);
     }
 
     Request write(Request request) {

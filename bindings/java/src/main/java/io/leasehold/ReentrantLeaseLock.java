@@ -90,8 +90,9 @@ public final class ReentrantLeaseLock implements Lock {
         throwIfInterrupted();
         Duration wait = Duration.ofNanos(Math.max(0, Arguments.required(unit, "unit").toNanos(time)));
         leaveIfAbandoned();
+        Mode mode = wait.isZero() ? Mode.TRY : Mode.WAIT;
         try {
-            return !isUpgrade() && (reenter() || enter(Mode.WAIT, wait, Call::await));
+            return !isUpgrade() && (reenter() || enter(mode, wait, Call::await));
         } catch (BusyException busy) {
             return false;
         }

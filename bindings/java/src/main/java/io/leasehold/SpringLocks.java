@@ -36,6 +36,16 @@ public final class SpringLocks {
     }
 
     /**
+     * Returns the same lock for a caller that discards {@link BusyException}.
+     *
+     * @param lock the lock
+     * @return a lock whose wait of zero saves the request that names the holder
+     */
+    public static LeaseLock ignoringHolder(LeaseLock lock) {
+        return lock.ignoringHolder();
+    }
+
+    /**
      * Asks the store about a lease before a commit.
      *
      * @param lease the lease

@@ -30,7 +30,9 @@ final class LockRequest {
         this.use = use;
         this.names = names;
         this.lock = lock;
-        detached = lock.withoutDb();
+        // Only the log names the holder that a call is skipped for.
+        boolean needsHolder = use.busy() == LockedMethod.Busy.THROW || LOG.isDebugEnabled();
+        detached = needsHolder ? lock.withoutDb() : SpringLocks.ignoringHolder(lock.withoutDb());
         this.waitFor = waitFor;
     }
 

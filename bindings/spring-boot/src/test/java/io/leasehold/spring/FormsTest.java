@@ -6,7 +6,9 @@ import static org.assertj.core.api.Assertions.catchThrowableOfType;
 
 import io.leasehold.BusyException;
 import io.leasehold.Lease;
+import io.leasehold.Leasehold;
 import io.leasehold.support.Await;
+import io.leasehold.support.Requests;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -198,6 +200,25 @@ class FormsTest extends WithContext {
                 throw own;
             })).isSameAs(own);
         });
+    }
+
+    @Test
+    void aSkipDoesNotLookUpTheHolder() {
+        LeaseholdBuilderCustomizer counting = builder -> builder.collectMetrics(true);
+        // This name replaces the starter's own metrics, which would take the measurements.
+        application(Forms.class).withPropertyValues("leasehold.wait-for=0")
+                .withBean("leaseholdMetrics", LeaseholdBuilderCustomizer.class, () -> counting).run(context -> {
+                    Forms forms = context.getBean(Forms.class);
+                    Leasehold counted = context.getBean(Leasehold.class);
+                    try (Lease held = other.lock("n:1").acquire()) {
+                        forms.skips(held::release);
+                        assertThat(Requests.takeFrom(counted)).isEqualTo(new Requests(1, 0));
+                        assertThat(forms.future().join()).isEmpty();
+                        assertThat(Requests.takeFrom(counted)).isEqualTo(new Requests(1, 0));
+                        assertThat(catchThrowableOfType(BusyException.class, () -> forms.write(() -> held)).holder())
+                                .isPresent();
+                    }
+                });
     }
 
     private BusyException catchBusy() throws InterruptedException {
