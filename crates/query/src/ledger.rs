@@ -138,6 +138,8 @@ pub async fn read_status(client: &Leasehold, name: &LockName) -> Result<LedgerSt
 
 /// Maximum number of records that a store retains per lock.
 pub const MAX_RECORDS: usize = Record::MAX_PER_LOCK as usize;
+/// Enough to read a lock's whole history. A store that trims it in steps has up to a tenth more than it retains.
+pub const ALL_RECORDS: usize = MAX_RECORDS + MAX_RECORDS / 10;
 
 /// Query for the newest records of one lock, or of all locks.
 #[derive(Debug, Clone)]

@@ -270,7 +270,7 @@ pub async fn read(client: &Leasehold, name: &LockName) -> leasehold::Result<Past
     // Take the snapshot first, so that a run that ends in between appears in both rather than in neither.
     let mut snapshot = client.inspect(name).await?;
     snapshot.holders.retain(|holder| !holder.has_expired());
-    let records = ledger::records(client, name, ledger::MAX_RECORDS).await?;
+    let records = ledger::records(client, name, ledger::ALL_RECORDS).await?;
     let mut all = records.clone();
     // The user may not be allowed to read the list of jobs.
     for text in list::unrecorded_runs(client, name, &snapshot.holders).await.unwrap_or_default() {

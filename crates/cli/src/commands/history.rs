@@ -27,8 +27,8 @@ use crate::output::table::{Shrink, fitted};
 
 pub(crate) const HISTORY_HELP: &str = "\
 Jobs, `run` and `lead` record their runs. A library's locks, idempotent calls and leaders do not.
-Runs are listed newest first, as are the bars that show their durations. A store keeps 1000 records
-of a lock, and removes old skips first. Times come from the host on which each run happened.
+Runs are listed newest first, as are the bars that show their durations. A store keeps about 1000
+records of a lock, and removes old skips first. Times come from the host of each run.
 FIRING is the scheduled time that a run was for, if a scheduler has started it.
 
   unknown     seen running but left no record: its host died or was cut off, or it was a plain lock
