@@ -1,14 +1,9 @@
 //! The time limit of an idempotent call with `db`.
 
-use std::time::Duration;
-
-use futures_util::future::join;
 use leasehold::sim::Sim;
 use leasehold::{Lease, LostReason};
-use rusqlite::Connection;
-use tokio::sync::oneshot;
 
-use super::super::{DAY, MINUTE};
+use super::super::MINUTE;
 use super::Shop;
 use crate::support::is_free;
 
