@@ -125,9 +125,9 @@ async fn explain_unknown(
     }
     let store = config.store(Some(name.as_str()))?;
     let similar = similar_job::suggest(client, config, &store, name.as_str()).await;
-    let similar = similar.map(|question| format!("; {question}")).unwrap_or_default();
+    let hint = similar.as_deref().unwrap_or("if it is a job, check --store and --namespace");
     let status = settings::command(global, &["status", name.as_str()]);
-    Ok(format!("{summary}{similar}\n  {WHAT_IS_RECORDED}\n  To see who holds it now: {status}"))
+    Ok(format!("{summary}; {hint}\n  {WHAT_IS_RECORDED}\n  To see who holds it now: {status}"))
 }
 
 /// Returns the firing of the run in progress, which has no record yet. The slot of a cron expression is its firing.
