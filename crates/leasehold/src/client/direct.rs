@@ -74,10 +74,8 @@ impl Client {
         let is_plain = options.ttl >= inbox::MIN_TTL
             && options.max_hold.is_none()
             && options.lock_delay == LockDelay::NONE;
-        let is_allowed = match waiter.combined_check() {
-            Some(_) => options.allows_combined_claim() && self.may_combine_directly(),
-            None => options.allows_direct_claim(),
-        };
+        let is_allowed = options.allows_direct_claim()
+            && (waiter.combined_check().is_none() || self.may_combine_directly());
         if !can_block || !is_plain || !is_allowed || waiter.is_set() {
             return None;
         }

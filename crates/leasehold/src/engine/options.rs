@@ -129,13 +129,8 @@ impl AcquireOptions {
         self.allows_direct_claim() && self.detached.is_none()
     }
 
-    /// Returns whether a try may share a request with the check for its marker. That saves more than it costs to persist
-    /// a detached lease.
-    pub(crate) fn allows_combined_claim(&self) -> bool {
-        self.allows_direct_claim()
-    }
-
-    /// Returns whether a blocking caller may make the first attempt on its own thread.
+    /// Returns whether a blocking caller may make the first attempt on its own thread, and whether a try may share a
+    /// request with the check for its marker. Either saves more than it costs to persist a detached lease.
     pub(crate) fn allows_direct_claim(&self) -> bool {
         let may_be_repeated = self.detached.as_ref().is_some_and(|detached| detached.may_repeat_claim);
         !self.anchored && self.predecessor.is_none() && !may_be_repeated

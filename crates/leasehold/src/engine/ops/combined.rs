@@ -27,7 +27,7 @@ use crate::engine::state::LeaseInner;
 /// if the request has found the marker or was declined.
 pub(super) async fn claim(engine: &Engine, waiter: &Admitted, check: &MarkerCheck) -> Option<FirstAttempt> {
     let options = waiter.options();
-    let is_simple = options.allows_combined_claim() && !acquire::may_follow_release(engine, waiter);
+    let is_simple = options.allows_direct_claim() && !acquire::may_follow_release(engine, waiter);
     let busy = || busy(&options.name);
     let (Some(store), Ok(claim)) =
         (engine.store.combined().filter(|_| is_simple), acquire::new_claim(engine, options))
