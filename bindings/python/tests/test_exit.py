@@ -4,7 +4,6 @@ import os
 import subprocess
 import sys
 import time
-import uuid
 
 import pytest
 from conftest import TIMEOUT, output
@@ -24,11 +23,6 @@ def redis_url():
 def observer(redis_url):
     with leasehold.connect(redis_url) as client:
         yield client
-
-
-@pytest.fixture
-def name():
-    return uuid.uuid4().hex
 
 
 def test_exit_sends_releases(python, redis_url):
