@@ -100,7 +100,7 @@ final class IntervalTask implements SchedulingAwareRunnable {
         return interval.isFromEnd();
     }
 
-    /** Returns the cooldown of a run that goes on until the JVM has exited. That gets one TTL, as its lease would. */
+    /** Returns the cooldown of a run that goes on until the JVM has exited. One TTL covers the other shutdown hooks. */
     Duration cooldownAtExit(Duration elapsed) {
         return longer(cooldownIfStopped(elapsed), ttl());
     }
