@@ -54,6 +54,18 @@ pub trait Connection: Send + Sync + 'static {
     /// any client, and none that can still be lost.
     async fn read(&self, key: &Key, may_be_stale: bool) -> Result<Read<Self::Version>>;
 
+    /// Like [`read`](Self::read), for a large document of markers or history of which the adapter has a copy. If the
+    /// database confirms that the version is still the copy's, return the copy instead of transferring the text. The
+    /// default always reads.
+    async fn read_again(
+        &self,
+        key: &Key,
+        _copy: &Document<Self::Version>,
+        may_be_stale: bool,
+    ) -> Result<Read<Self::Version>> {
+        self.read(key, may_be_stale).await
+    }
+
     /// Replaces the document if it has the version `previous`, or creates it if that is `None` and it does not exist.
     /// Returns `None` if the condition fails. A write must be durable before it is acknowledged.
     async fn write(

@@ -1,6 +1,7 @@
 //! What a client knows of the store, and the loop that changes a document.
 
 pub(crate) mod conflicts;
+mod ledger_copies;
 pub(crate) mod observed;
 mod turns;
 pub(crate) mod view;
@@ -16,6 +17,7 @@ use leasehold_core::{BootTime, ClaimId, Clock, Error, LockName, Op, ServerTime};
 use tokio::sync::Semaphore;
 
 use self::conflicts::{Conflicts, Contender, Writer};
+use self::ledger_copies::LedgerCopies;
 use self::observed::Observations;
 use self::turns::Turns;
 use crate::backend::{Backend, Connection, Document, Key, Kind, Query, Read, Write};
@@ -98,6 +100,7 @@ pub(crate) struct Client<B: Backend> {
     /// The same for markers, so that the result of finished work does not wait behind a backlog of claims.
     marker_admissions: Semaphore,
     copies: Mutex<HashMap<Key, Document<Version<B>>>>,
+    ledger_copies: LedgerCopies<Version<B>>,
     /// The store's last time, and when the request for it was sent.
     sample: Mutex<Option<(BootTime, BootTime)>>,
     /// Whether the last lock that was read did not exist, as in a program with a name for each order.
@@ -118,6 +121,7 @@ impl<B: Backend> Client<B> {
             admissions,
             marker_admissions: Semaphore::new(MAX_REQUESTS),
             copies: Mutex::default(),
+            ledger_copies: LedgerCopies::new(),
             sample: Mutex::default(),
             expects_new_names: AtomicBool::new(false),
         }
@@ -142,11 +146,19 @@ impl<B: Backend> Client<B> {
     }
 
     pub(crate) async fn read(&self, key: &Key, lane: Lane, may_be_stale: bool) -> Result<Loaded<Version<B>>> {
+        let copy = self.ledger_copies.get(key);
         let request = |connection: Arc<B::Connection>| {
             let key = key.clone();
-            async move { connection.read(&key, may_be_stale).await }
+            let copy = copy.clone();
+            async move {
+                match copy {
+                    Some(copy) => connection.read_again(&key, &copy, may_be_stale).await,
+                    None => connection.read(&key, may_be_stale).await,
+                }
+            }
         };
         let Timed { value, sent, received } = self.link.read(lane, request).await?;
+        self.ledger_copies.replace(key, value.document.as_ref());
         let mut loaded = self.loaded(value, sent, received);
         *self.sample.lock().ignore_poison() = Some((loaded.now, sent));
         if !may_be_stale {
@@ -186,6 +198,7 @@ impl<B: Backend> Client<B> {
         let Timed { value, sent, received } = self.link.write(lane, request).await?;
         let Some(written) = value else { return Ok(None) };
         let document = Document::new(arguments.2.text.clone(), written.version);
+        self.ledger_copies.replace(key, Some(&document));
         let loaded = self.loaded(
             Read { document: Some(document), now: written.now, may_be_stale: false },
             sent,

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join;
-use http::header::{CONTENT_TYPE, DATE, RETRY_AFTER, USER_AGENT};
+use http::header::{ACCEPT, CONTENT_TYPE, DATE, RETRY_AFTER, USER_AGENT};
 use http::{Method, Request, Response, StatusCode};
 use kube::client::Body;
 use leasehold_adapter::clocks::estimate;
@@ -28,6 +28,9 @@ use crate::error;
 /// The pause after a 429 is its `Retry-After`, within limits that leave a lease time for its renewal.
 const MAX_PAUSE: Duration = Duration::from_secs(4);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), MAX_PAUSE).with_jitter(0.5);
+const JSON: &str = "application/json";
+/// What `kubectl get` asks for. A server that has no tables sends the object.
+const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 
 pub(crate) struct Api {
     transport: Transport,
@@ -91,7 +94,7 @@ impl Api {
         let needs_check = method == Method::GET
             && !self.is_namespace_checked.load(Ordering::Relaxed)
             && path.starts_with(&self.leases(""));
-        let request = self.exchange(method, path, body);
+        let request = self.exchange(method, path, body, JSON);
         let reply = if needs_check {
             let (reply, checked) = join(request, Box::pin(self.check_namespace())).await;
             checked.and(reply)?
@@ -108,13 +111,19 @@ impl Api {
         Err(self.failure(&reply).await)
     }
 
+    /// Reads an object as a table of one row, which has its `resourceVersion` and none of its annotations. A refusal is
+    /// returned like any other reply.
+    pub(crate) async fn table(&self, path: &str) -> Result<Reply> {
+        self.exchange(Method::GET, &format!("{path}?includeObject=None"), None, TABLE).await
+    }
+
     /// Fails if the namespace does not exist. A read of its Leases would find nothing, as if every lock were free.
     ///
     /// Any other result passes. A user who may not ask has a Role in the namespace, or is refused the Leases too.
     async fn check_namespace(&self) -> Result<()> {
         let check = || async {
             let path = format!("/api/v1/namespaces/{}", self.namespace);
-            match self.exchange(Method::GET, &path, None).await {
+            match self.exchange(Method::GET, &path, None, JSON).await {
                 Ok(reply) if error::is_missing_namespace(reply.code, &reply.body) => {
                     return Err(error::status(reply.code, &reply.body, &self.namespace));
                 }
@@ -130,7 +139,7 @@ impl Api {
 
     /// Starts a watch.
     pub(crate) async fn stream(&self, path: &str) -> Result<Body> {
-        let response = self.send(Method::GET, path, None).await?;
+        let response = self.send(Method::GET, path, None, JSON).await?;
         if response.status().is_success() {
             return Ok(response.into_body());
         }
@@ -144,7 +153,7 @@ impl Api {
     async fn failure(&self, reply: &Reply) -> Failure {
         // A server that is starting has not loaded the roles, and forbids everything.
         if error::is_missing_right(reply.code, &reply.body)
-            && let ready = self.send(Method::GET, "/readyz", None).await
+            && let ready = self.send(Method::GET, "/readyz", None, JSON).await
             && !ready.as_ref().is_ok_and(|ready| ready.status().is_success())
         {
             // A cluster or a proxy may also forbid `/readyz` for good.
@@ -159,9 +168,15 @@ impl Api {
         error::status(reply.code, &reply.body, &self.namespace)
     }
 
-    async fn exchange(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Reply> {
+    async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+        accept: &str,
+    ) -> Result<Reply> {
         let sent = self.clock.now();
-        let reply = self.receive(sent, self.send(method, path, body).await?).await?;
+        let reply = self.receive(sent, self.send(method, path, body, accept).await?).await?;
         // A server that is slow to fail is down.
         if !reply.code.is_server_error() && reply.code != StatusCode::TOO_MANY_REQUESTS {
             self.pace.record(sent, self.clock.now());
@@ -169,7 +184,13 @@ impl Api {
         Ok(reply)
     }
 
-    async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response<Body>> {
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+        accept: &str,
+    ) -> Result<Response<Body>> {
         let pause = self.pause.lock().ignore_poison().0.since(self.clock.now());
         if pause > self.timeout / 2 {
             return Err(error::throttled());
@@ -180,7 +201,8 @@ impl Api {
             Request::builder()
                 .method(method.clone())
                 .uri(path)
-                .header(CONTENT_TYPE, "application/json")
+                .header(ACCEPT, accept)
+                .header(CONTENT_TYPE, JSON)
                 .header(USER_AGENT, concat!("leasehold/", env!("CARGO_PKG_VERSION")))
                 .body(body.map_or_else(Body::empty, |body| body.to_string().into_bytes().into()))
                 .map_err(|error| Failure::new(StoreErrorKind::Unexpected, error.to_string()))

@@ -58,6 +58,10 @@ pub(crate) fn is_own(lease: &Value) -> bool {
     lease["metadata"]["labels"][CREATOR] == "leasehold"
 }
 
+pub(crate) fn resource_version(object: &Value) -> Option<&str> {
+    object["metadata"]["resourceVersion"].as_str()
+}
+
 pub(crate) fn document_name(lease: &Value) -> &str {
     let metadata = &lease["metadata"];
     metadata["annotations"][NAME].as_str().or(metadata["name"].as_str()).unwrap_or_default()

@@ -10,7 +10,7 @@ use futures_util::StreamExt as _;
 use http::{Method, StatusCode};
 use http_body_util::BodyDataStream;
 use leasehold_adapter::{
-    Backend, Changes, Connection, Key, Page, Profile, Query, Read, Result, Write, Written,
+    Backend, Changes, Connection, Document, Key, Page, Profile, Query, Read, Result, Write, Written,
 };
 use leasehold_core::{Check, Clock, ServerTime, Wake};
 use serde_json::json;
@@ -18,7 +18,7 @@ use serde_json::json;
 use crate::config::Settings;
 use crate::conn::{Api, Reply};
 use crate::doctor;
-use crate::schema::{self, Lease, object_name};
+use crate::schema::{self, Lease, object_name, resource_version};
 
 /// An object's annotations may have 256 KiB.
 const MAX_BYTES: usize = 240 << 10;
@@ -80,6 +80,15 @@ impl Connection for Api {
         Ok(Read { document, now, may_be_stale: false })
     }
 
+    async fn read_again(&self, key: &Key, copy: &Document<Lease>, may_be_stale: bool) -> Result<Read<Lease>> {
+        let table = self.table(&self.path_of(key)).await?;
+        let current = resource_version(&table.body);
+        if table.code.is_success() && current.is_some() && current == resource_version(&copy.version.object) {
+            return Ok(Read { document: Some(copy.clone()), now: table.now, may_be_stale: false });
+        }
+        self.read(key, may_be_stale).await
+    }
+
     async fn write(
         &self,
         key: &Key,
@@ -117,7 +126,7 @@ impl Connection for Api {
     }
 
     fn revision(lease: &Lease) -> Option<u64> {
-        lease.object["metadata"]["resourceVersion"].as_str()?.parse().ok()
+        resource_version(&lease.object)?.parse().ok()
     }
 
     fn stamp(lease: &Lease) -> Option<ServerTime> {

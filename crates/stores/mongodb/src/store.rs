@@ -87,21 +87,11 @@ fn parse(stored: &Document) -> Result<adapter::Document<i64>> {
 }
 
 impl Server {
-    async fn aggregate(&self, pipeline: Vec<Document>, concern: ReadConcern) -> Result<Vec<Document>> {
-        let request = self.collection.aggregate(pipeline).read_concern(concern).max_time(self.time_limit);
-        let found = async { request.batch_size(PAGE_SIZE as u32 + 1).await?.try_collect().await };
-        found.await.map_err(|error| self.failure(&error))
-    }
-}
-
-#[async_trait]
-impl Connection for Server {
-    type Version = i64;
-
-    async fn read(&self, key: &Key, may_be_stale: bool) -> Result<Read<i64>> {
+    /// Reads a document, or only its `projection`, with the server's time.
+    async fn find(&self, key: &Key, projection: Option<Document>, may_be_stale: bool) -> Result<Read<i64>> {
         let id = id(key.kind, &key.name);
         if self.is_sharded()
-            && let Some(read) = self.read_on_shard(&id, may_be_stale).await?
+            && let Some(read) = self.read_on_shard(&id, projection.clone(), may_be_stale).await?
         {
             return Ok(read);
         }
@@ -115,10 +105,12 @@ impl Connection for Server {
         } else {
             ReadConcern::linearizable()
         };
+        let mut stages = vec![doc! {"$limit": 1}];
+        stages.extend(projection.map(|projection| doc! {"$project": projection}));
         // `$facet` has a result even if nothing matches.
         let pipeline = vec![
             doc! {"$match": {"_id": id}},
-            doc! {"$facet": {"found": [{"$limit": 1}]}},
+            doc! {"$facet": {"found": stages}},
             doc! {"$addFields": {"now": "$$NOW"}},
         ];
         let Some(result) = self.aggregate(pipeline, concern).await?.pop() else {
@@ -130,6 +122,37 @@ impl Connection for Server {
         let found =
             result.get_array("found").ok().and_then(|found| found.first()).and_then(Bson::as_document);
         Ok(Read { document: found.map(parse).transpose()?, now: time(&result, "now")?, may_be_stale })
+    }
+
+    async fn aggregate(&self, pipeline: Vec<Document>, concern: ReadConcern) -> Result<Vec<Document>> {
+        let request = self.collection.aggregate(pipeline).read_concern(concern).max_time(self.time_limit);
+        let found = async { request.batch_size(PAGE_SIZE as u32 + 1).await?.try_collect().await };
+        found.await.map_err(|error| self.failure(&error))
+    }
+}
+
+#[async_trait]
+impl Connection for Server {
+    type Version = i64;
+
+    async fn read(&self, key: &Key, may_be_stale: bool) -> Result<Read<i64>> {
+        self.find(key, None, may_be_stale).await
+    }
+
+    async fn read_again(
+        &self,
+        key: &Key,
+        copy: &adapter::Document<i64>,
+        may_be_stale: bool,
+    ) -> Result<Read<i64>> {
+        let text = doc! {"$cond": [{"$eq": ["$version", copy.version]}, "", "$text"]};
+        let mut read = self.find(key, Some(doc! {"version": 1, "text": text}), may_be_stale).await?;
+        if let Some(document) = &mut read.document
+            && document.version == copy.version
+        {
+            document.text.clone_from(&copy.text);
+        }
+        Ok(read)
     }
 
     async fn write(&self, key: &Key, previous: Option<&i64>, write: &Write) -> Result<Option<Written<i64>>> {

@@ -24,8 +24,15 @@ type Reply<T> = mongodb::error::Result<T>;
 
 impl Server {
     /// Reads a document with its shard's time. Returns `None` if the server refuses updates, as it does a reader's.
-    pub(super) async fn read_on_shard(&self, id: &str, may_be_stale: bool) -> Result<Option<Read<i64>>> {
-        let Some((stored, dated)) = self.unless_refused(self.find_dated(id, may_be_stale).await)? else {
+    pub(super) async fn read_on_shard(
+        &self,
+        id: &str,
+        projection: Option<Document>,
+        may_be_stale: bool,
+    ) -> Result<Option<Read<i64>>> {
+        let Some((stored, dated)) =
+            self.unless_refused(self.find_dated(id, projection, may_be_stale).await)?
+        else {
             self.timed_by_router.lock().ignore_poison().insert(id.to_owned());
             return Ok(None);
         };
@@ -52,8 +59,13 @@ impl Server {
     }
 
     /// Returns the document if it exists, and one that has the time.
-    async fn find_dated(&self, id: &str, may_be_stale: bool) -> Reply<(Option<Document>, Document)> {
-        if let Some(mut stored) = self.date(id, false, may_be_stale).await? {
+    async fn find_dated(
+        &self,
+        id: &str,
+        projection: Option<Document>,
+        may_be_stale: bool,
+    ) -> Reply<(Option<Document>, Document)> {
+        if let Some(mut stored) = self.date(id, false, projection, may_be_stale).await? {
             let dated = stored.remove(FIELD).map(|now| doc! {FIELD: now}).unwrap_or_default();
             return Ok((Some(stored), dated));
         }
@@ -63,14 +75,24 @@ impl Server {
 
     async fn date_clock(&self, may_be_stale: bool) -> Reply<Document> {
         let id = format!("clock:{}", getrandom::u32().unwrap_or_default() % CLOCKS);
-        self.date(&id, true, may_be_stale).await.map(Option::unwrap_or_default)
+        self.date(&id, true, None, may_be_stale).await.map(Option::unwrap_or_default)
     }
 
-    async fn date(&self, id: &str, creates: bool, may_be_stale: bool) -> Reply<Option<Document>> {
+    async fn date(
+        &self,
+        id: &str,
+        creates: bool,
+        projection: Option<Document>,
+        may_be_stale: bool,
+    ) -> Reply<Option<Document>> {
         let request =
             self.collection.find_one_and_update(doc! {"_id": id}, doc! {"$currentDate": {FIELD: true}});
-        let request =
+        let mut request =
             request.upsert(creates).return_document(ReturnDocument::After).max_time(self.time_limit);
+        if let Some(mut projection) = projection {
+            projection.insert(FIELD, 1);
+            request = request.projection(projection);
+        }
         if may_be_stale {
             let primary = WriteConcern::builder().w(Acknowledgment::Nodes(1)).journal(false).build();
             request.write_concern(primary).await
