@@ -7,7 +7,7 @@ pub(crate) mod sweep;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{OptionFuture, join, join3};
+use futures_util::future::{OptionFuture, join, join3, try_join_all};
 use leasehold_core::store_support::retention::{MAX_RECORDS, TRIM_EVERY, excess_with_headroom};
 use leasehold_core::{LockName, Marker, MarkerKind, MarkerOutcome, Record, RecordId, StoreErrorKind};
 
@@ -21,8 +21,11 @@ use crate::state::Context;
 use crate::state::cooldown::server_time;
 
 const MAX_ATTEMPTS: usize = 8;
-/// The maximum number of concurrent reads.
-const MAX_CONCURRENT: usize = 64;
+/// The concurrent requests for one directory, which a caller is waiting for. Two such batches stay below the 1,000
+/// outstanding requests at which a server throttles all its clients.
+const LARGE_BATCH: usize = 400;
+/// The concurrent requests for each directory, if many are read together.
+const SMALL_BATCH: usize = 64;
 /// The maximum number of locks whose history is read concurrently.
 const MAX_CONCURRENT_LOCKS: usize = 16;
 
@@ -178,19 +181,13 @@ async fn trim_records(session: &Session, directory: &str) -> Result<()> {
     }
     nodes.sort_unstable();
     let mut records = Vec::new();
-    for batch in nodes.chunks(MAX_CONCURRENT) {
-        records.extend(read_all(session, directory, batch.to_vec()).await?.into_iter().map(
-            |(node, data, _)| {
-                (
-                    format!("{directory}/{node}"),
-                    Record::from_words(&data, Duration::ZERO).map(|record| record.kind),
-                )
-            },
-        ));
+    for (node, data, _) in read_all(session, directory, nodes, LARGE_BATCH).await? {
+        let kind = Record::from_words(&data, Duration::ZERO).map(|record| record.kind);
+        records.push((format!("{directory}/{node}"), kind));
     }
-    for batch in excess_with_headroom(&records, |(_, kind)| *kind).chunks(MAX_CONCURRENT) {
+    for batch in excess_with_headroom(&records, |(_, kind)| *kind).chunks(LARGE_BATCH) {
         let removals: Vec<_> = batch.iter().map(|(path, _)| session.delete(path)).collect();
-        futures_util::future::try_join_all(removals).await?;
+        try_join_all(removals).await?;
     }
     Ok(())
 }
@@ -232,7 +229,7 @@ async fn read_records_of_all_locks(
     let mut found = Vec::new();
     for batch in directories.chunks(MAX_CONCURRENT_LOCKS) {
         let reads = batch.iter().map(|directory| read_newest(session, directory, max));
-        found.extend(futures_util::future::try_join_all(reads).await?.into_iter().flatten());
+        found.extend(try_join_all(reads).await?.into_iter().flatten());
         found.sort_by_key(|(_, _, stat)| stat.czxid);
         found.drain(..found.len().saturating_sub(max));
     }
@@ -256,17 +253,23 @@ async fn list_or_remove(session: &Session, directory: &str) -> Result<Vec<String
 
 /// Reads the newest `max` records in a directory.
 async fn read_newest(session: &Session, directory: &str, max: usize) -> Result<Vec<NodeData>> {
-    read_all(session, directory, last(list_or_remove(session, directory).await?, max)).await
+    read_all(session, directory, last(list_or_remove(session, directory).await?, max), SMALL_BATCH).await
 }
 
 /// Reads the given children of a directory, skipping any that have been deleted.
-async fn read_all(session: &Session, directory: &str, nodes: Vec<String>) -> Result<Vec<NodeData>> {
+async fn read_all(
+    session: &Session,
+    directory: &str,
+    nodes: Vec<String>,
+    batch_size: usize,
+) -> Result<Vec<NodeData>> {
     let mut found = Vec::new();
-    for batch in nodes.chunks(MAX_CONCURRENT) {
+    for batch in nodes.chunks(batch_size) {
         let paths: Vec<String> = batch.iter().map(|node| format!("{directory}/{node}")).collect();
-        let read = futures_util::future::join_all(paths.iter().map(|path| session.read(path))).await;
-        for (node, read) in batch.iter().zip(read) {
-            found.extend(read?.map(|(data, stat)| (node.clone(), data, stat)));
+        let stats = try_join_all(paths.iter().map(|path| session.stat(path))).await?;
+        let reads = paths.iter().zip(stats).map(|(path, stat)| session.read_after_stat(path, stat));
+        for (node, read) in batch.iter().zip(try_join_all(reads).await?) {
+            found.extend(read.map(|(data, stat)| (node.clone(), data, stat)));
         }
     }
     Ok(found)

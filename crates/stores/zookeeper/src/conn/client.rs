@@ -50,7 +50,16 @@ impl Session {
     /// Returns a node's data and stat, or `None` if it does not exist. Data that fails [`check_data`] is not
     /// Leasehold's, and is returned as empty.
     pub(crate) async fn read(&self, path: &str) -> Result<Option<(Vec<u8>, Stat)>> {
-        let Some(stat) = self.stat(path).await? else { return Ok(None) };
+        self.read_after_stat(path, self.stat(path).await?).await
+    }
+
+    /// The second request of [`read`](Self::read), given the result of the first.
+    pub(crate) async fn read_after_stat(
+        &self,
+        path: &str,
+        stat: Option<Stat>,
+    ) -> Result<Option<(Vec<u8>, Stat)>> {
+        let Some(stat) = stat else { return Ok(None) };
         if stat.data_length == 0 || check_data(path, &stat).is_err() {
             return Ok(Some((Vec::new(), stat)));
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use futures_util::future::{OptionFuture, join, join_all, join4, try_join_all};
 use leasehold_core::{LockName, MarkerKind};
 
-use super::{NodeData, read_all};
+use super::{LARGE_BATCH, NodeData, read_all};
 use crate::conn::Session;
 use crate::conn::client::{MAX_CHILDREN, check_children, check_data};
 use crate::error::Result;
@@ -78,7 +78,7 @@ pub(super) async fn read_directory(
         }
     }
     let now = async { if let Some(now) = now { now } else { server_time(cx, session).await } };
-    let (now, others) = join(now, read_all(session, directory, unexpected)).await;
+    let (now, others) = join(now, read_all(session, directory, unexpected, LARGE_BATCH)).await;
     found.extend(others?);
     let readable = found.iter().filter(|(node, _, stat)| check_data(node, stat).is_ok());
     small.with(|nodes| nodes.extend(readable.map(|(node, _, _)| node.clone())));

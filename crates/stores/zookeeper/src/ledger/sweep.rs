@@ -7,7 +7,7 @@ use futures_util::future::{join_all, try_join_all};
 use leasehold_core::store_support::stages::{MARKER_KINDS, Position};
 use leasehold_core::{LockName, MarkerKind, StoreErrorKind, Swept};
 
-use super::{MAX_CONCURRENT, age_of, is_expired_marker, list_or_remove, read_all};
+use super::{SMALL_BATCH, age_of, is_expired_marker, list_or_remove, read_all};
 use crate::conn::Session;
 use crate::conn::protocol::Stat;
 use crate::error::Result;
@@ -141,7 +141,7 @@ impl Step<'_> {
         nodes: Vec<String>,
         is_expired: impl Fn(&[u8], &Stat) -> bool + Sync,
     ) -> Result<u64> {
-        let found = read_all(self.session, directory, nodes).await?.into_iter();
+        let found = read_all(self.session, directory, nodes, SMALL_BATCH).await?.into_iter();
         let expired: Vec<_> =
             found.filter(|(_, data, stat)| is_expired(data, stat)).map(|(node, ..)| node).collect();
         if self.dry_run {
@@ -167,7 +167,7 @@ impl Step<'_> {
         let mut nodes = self.session.directory(&directory).await?;
         let mut removed = 0;
         nodes.sort_unstable();
-        for batch in nodes.chunks(MAX_CONCURRENT) {
+        for batch in nodes.chunks(SMALL_BATCH) {
             let count = self.remove_aged(&directory, batch, age).await?;
             removed += count;
             if count < batch.len() as u64 {

@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use leasehold_conformance::direct::{claim, end, granted, soon, waits};
 use leasehold_core::store_support::PROCESS_VARIABLES;
 use leasehold_core::{
-    Claim, ClaimKind, Clock, Ledger as _, Marker, MarkerKind, MarkerOutcome, Note, QueuePolicy, RecordId,
-    ReleaseMode, State, Store as _,
+    Claim, ClaimKind, Clock, Ledger as _, Marker, MarkerKind, MarkerOutcome, Note, QueuePolicy, Record,
+    RecordId, RecordKind, ReleaseMode, State, Store as _,
 };
 use leasehold_testbed::faults::proxy::Proxy;
 use leasehold_testbed::servers::zookeeper::{self, query, url, url_at};
@@ -137,6 +138,28 @@ async fn run_takes_one_round_trip_for_each_call_in_one_session() {
         }
     })
     .await;
+}
+
+#[tokio::test]
+#[cfg_attr(xtask, tier(default))]
+async fn full_history_is_trimmed_and_read_in_a_few_round_trips() {
+    let Some(server) = start() else { return };
+    let (proxy, store) = behind_proxy(&server);
+    let job = name("job");
+    let run = Record {
+        kind: RecordKind::Run,
+        name: job.clone(),
+        by: "host".to_owned(),
+        text: "ok".to_owned(),
+        age: Duration::ZERO,
+    };
+    let first = store.record(&run).await.unwrap();
+    try_join_all((1..1099).map(|_| store.record(&run))).await.unwrap();
+    // The proxy may split a large batch into two pieces.
+    let last = within(&proxy, 20, store.record(&run)).await.unwrap();
+    let kept = within(&proxy, 20, store.records(Some(&job), RecordId(0), 1100)).await.unwrap();
+    assert_eq!(kept.len(), 1000);
+    assert!(kept[0].0 > first && kept[999].0 == last);
 }
 
 #[tokio::test]
