@@ -15,7 +15,10 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from dataclasses import dataclass
+from decimal import Decimal
 from types import SimpleNamespace
+from typing import Any
 
 import redis
 import redis.asyncio
@@ -61,6 +64,30 @@ def serve_blocking(lock: Callable[[str], AbstractContextManager[object]]) -> Non
 def charge(key: str) -> dict[str, str]:
     """The work of an idempotent call."""
     return {"receipt": key}
+
+
+@dataclass
+class Line:
+    sku: str
+    quantity: int
+    price: Decimal
+
+
+def with_large_result(subject: str, url: str) -> Callable[..., object]:
+    """Returns an idempotent call whose result has about 60 kB, and is converted by its type or by a codec."""
+    lines = [Line(f"sku-{number:06}", number, Decimal(number) / 100) for number in range(1150)]
+
+    def invoice(key: str) -> list[Line]:
+        return lines
+
+    def to_data(lines: list[Line]) -> list[dict[str, Any]]:
+        return [{"sku": line.sku, "quantity": line.quantity, "price": str(line.price)} for line in lines]
+
+    def from_data(rows: list[dict[str, Any]]) -> list[Line]:
+        return [Line(row["sku"], row["quantity"], Decimal(row["price"])) for row in rows]
+
+    codec = (to_data, from_data) if subject == "codec" else None
+    return leasehold.connect(url).idempotent(lambda key: key, codec=codec)(invoice)
 
 
 def with_powertools(url: str) -> Callable[..., object]:
@@ -164,6 +191,8 @@ elif subject == "calls":
     serve_calls(leasehold.connect(url).idempotent(lambda key: key)(charge))
 elif subject in ("inserts", "inserts-db"):
     serve_calls(with_insert(subject, *url.split()))
+elif subject in ("typed", "codec"):
+    serve_calls(with_large_result(subject, url))
 elif subject == "unique":
     serve_calls(with_unique_constraint(url.split()[1]))
 elif subject == "powertools":

@@ -5,16 +5,20 @@ mod commits;
 mod costs;
 mod cron;
 mod depth;
+mod growth;
 mod handoff;
 mod languages;
 mod listing;
 mod redis;
 mod renewals;
+mod sizes;
 mod speed;
 mod statements;
 mod stores;
+mod takeover;
 mod trips;
 mod typical;
+mod waits;
 
 use leasehold::Clock;
 use leasehold_harness::BoxError;
@@ -28,6 +32,14 @@ type Measure = fn(Budget) -> Rows;
 
 /// The parts, in the order of the page.
 const PARTS: &[(&str, Measure)] = &[
+    ("waits-rust", waits::rust),
+    ("waits-python", waits::python),
+    ("waits-java", waits::java),
+    ("waits-node", waits::node),
+    ("takeover-rust", takeover::rust),
+    ("takeover-python", takeover::python),
+    ("takeover-java", takeover::java),
+    ("takeover-node", takeover::node),
     ("redis", redis::plain),
     ("redisson", redis::redisson),
     ("fenced", redis::fenced),
@@ -40,6 +52,7 @@ const PARTS: &[(&str, Measure)] = &[
     ("python", languages::python),
     ("java", languages::java),
     ("node", languages::node),
+    ("permits", languages::permits),
     ("typical-python", typical::python),
     ("typical-java", typical::java),
     ("typical-node", typical::node),
@@ -77,6 +90,7 @@ const PARTS: &[(&str, Measure)] = &[
     ("trips-zookeeper", trips::zookeeper),
     ("speed-powertools", speed::powertools),
     ("speed-db", speed::db),
+    ("speed-typed", speed::typed),
     ("speed-calls", speed::calls),
     ("speed-shedlock", speed::shedlock),
     ("speed-shedlock-slow", speed::shedlock_slow),
@@ -89,6 +103,9 @@ const PARTS: &[(&str, Measure)] = &[
     ("statements-calls", statements::calls),
     ("statements-cron", statements::cron),
     ("listing", listing::rows),
+    ("growth-redis", growth::redis),
+    ("growth-readers", growth::readers),
+    ("growth-history", growth::history),
     ("http", costs::http),
     ("held", costs::held),
     ("renewals", renewals::etcd),
@@ -96,6 +113,7 @@ const PARTS: &[(&str, Measure)] = &[
     ("aged", costs::aged),
     ("cron-idle", cron::idle),
     ("cron-burst", cron::burst),
+    ("sizes", sizes::packages),
     ("disk", costs::disk),
 ];
 

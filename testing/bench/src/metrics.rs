@@ -13,6 +13,10 @@ pub(crate) struct Metrics {
     pub(crate) p50: f64,
     /// 99th percentile latency, in microseconds.
     pub(crate) p99: f64,
+    /// Median time that the contenders of all processes waited for the lock, in microseconds.
+    pub(crate) wait_p50: f64,
+    /// The 99th percentile of that time.
+    pub(crate) wait_p99: f64,
     /// Client CPU time per operation, in microseconds.
     pub(crate) client: f64,
     /// Server CPU time per operation, in microseconds.
@@ -59,6 +63,8 @@ impl Metrics {
             rate: of(|round| round.rate),
             p50: of(|round| round.p50),
             p99: of(|round| round.p99),
+            wait_p50: of(|round| round.wait_p50),
+            wait_p99: of(|round| round.wait_p99),
             client: of(|round| round.client),
             server: of(|round| round.server),
             changes: of(|round| round.changes),
@@ -110,6 +116,11 @@ pub(crate) fn median(mut all: Vec<f64>) -> f64 {
     f64::midpoint(all[(all.len() - 1) / 2], all[all.len() / 2])
 }
 
+/// Returns the value that this many hundredths of the sorted values are below, or zero if there are none.
+pub(crate) fn percentile(sorted: &[f64], hundredths: usize) -> f64 {
+    sorted.get(sorted.len() * hundredths / 100).copied().unwrap_or_default()
+}
+
 /// Formats a number with only its significant digits.
 pub(crate) fn format_number(metric: f64) -> String {
     match metric.abs() {
@@ -138,6 +149,13 @@ mod tests {
     #[test]
     fn the_median_of_an_even_number_favours_neither_side() {
         assert_eq!(median(vec![9.0, 1.0, 2.0, 4.0]), 3.0);
+    }
+
+    #[test]
+    fn one_long_wait_in_a_hundred_is_the_99th_percentile() {
+        let mut waits = vec![1.0; 99];
+        waits.push(500.0);
+        assert_eq!([percentile(&waits, 50), percentile(&waits, 99), percentile(&[], 99)], [1.0, 500.0, 0.0]);
     }
 
     #[test]

@@ -40,11 +40,24 @@ pub(crate) fn statements(server: &Server) -> Result<f64, BoxError> {
 /// Returns the rows that the store's user receives or changes during `work`. The server must have loaded
 /// `pg_stat_statements`.
 pub(crate) fn rows(server: &Server, work: impl FnOnce() -> Result<(), BoxError>) -> Result<f64, BoxError> {
+    sum_during(server, "rows", work)
+}
+
+/// Like `rows`, for the pages that the statements read, from the server's cache or from the disk.
+pub(crate) fn pages(server: &Server, work: impl FnOnce() -> Result<(), BoxError>) -> Result<f64, BoxError> {
+    sum_during(server, "shared_blks_hit + shared_blks_read", work)
+}
+
+fn sum_during(
+    server: &Server,
+    columns: &str,
+    work: impl FnOnce() -> Result<(), BoxError>,
+) -> Result<f64, BoxError> {
     postgres::query(server, "CREATE EXTENSION IF NOT EXISTS pg_stat_statements")?;
     postgres::query(server, "SELECT pg_stat_statements_reset()")?;
     work()?;
-    let sql = "SELECT sum(rows) FROM pg_stat_statements WHERE userid = 'locks'::regrole";
-    Ok(postgres::query(server, sql)?.parse()?)
+    let sql = format!("SELECT sum({columns}) FROM pg_stat_statements WHERE userid = 'locks'::regrole");
+    Ok(postgres::query(server, &sql)?.parse()?)
 }
 
 #[cfg(test)]

@@ -77,6 +77,15 @@ impl SubjectProcess {
         Ok(serde_json::from_str(&line).map_err(|error| format!("{}: {error}: {line}", self.name))?)
     }
 
+    /// Makes the subject call `exit`, without waiting for it.
+    pub(crate) fn ask_to_exit(&mut self) -> Result<(), BoxError> {
+        Ok(writeln!(self.stdin)?)
+    }
+
+    pub(crate) fn kill(&mut self) -> Result<(), BoxError> {
+        Ok(self.child.kill()?)
+    }
+
     /// Returns the resident memory, in bytes.
     ///
     /// # Errors
@@ -106,6 +115,15 @@ impl Drop for SubjectProcess {
 /// Returns the path of the command that was built with this program.
 pub(crate) fn leasehold_path() -> io::Result<PathBuf> {
     Ok(std::env::current_exe()?.with_file_name("leasehold"))
+}
+
+/// Starts `leasehold serve`, and returns it with its address.
+pub(crate) fn serve(url: &str) -> Result<(SubjectProcess, String), BoxError> {
+    let mut command = Command::new(leasehold_path()?);
+    command.args(["serve", "--listen", "127.0.0.1:0", "--store", url]);
+    let (process, line) = SubjectProcess::spawn("leasehold serve", &mut command)?;
+    let address = line.strip_prefix("listening on http://").ok_or("the server did not start")?;
+    Ok((process, address.to_owned()))
 }
 
 /// Returns the output of a successful command.

@@ -27,6 +27,9 @@ pub struct RoundRequest {
     /// Whether Java's firings compare ShedLock providers with equal pools, rather than Leasehold's jobs with ShedLock.
     #[serde(default)]
     pub providers: bool,
+    /// Whether to take the lock `name` once, respond, and keep it until the process ends.
+    #[serde(default)]
+    pub keep: bool,
 }
 
 impl RoundRequest {
@@ -43,6 +46,7 @@ impl RoundRequest {
             counts: false,
             first_id: 0,
             providers: false,
+            keep: false,
         }
     }
 
@@ -64,6 +68,12 @@ impl RoundRequest {
     pub fn handoff(baton: &Path) -> Self {
         Self { baton: Some(baton.display().to_string()), ..Self::contended(1) }
     }
+
+    /// Returns a request to take one lock and keep it.
+    #[must_use]
+    pub fn keep(name: String) -> Self {
+        Self { name: Some(name), keep: true, ..Self::uncontended(1) }
+    }
 }
 
 /// The results of one round.
@@ -84,6 +94,8 @@ pub struct RoundResult {
     pub p50_us: f64,
     /// The 99th percentile of that time, in microseconds.
     pub p99_us: f64,
+    /// In a contended round, the time of each acquire in microseconds, including those that outlasted the round.
+    pub waits_us: Vec<f64>,
     /// Number of allocations, if counted.
     pub allocations: u64,
     /// Bytes allocated, if counted.

@@ -72,16 +72,20 @@ pub(crate) async fn run_round<L: LockClient>(
             let mut lock = client.lock(&name);
             let me = u64::from(std::process::id()) << 32 | task as u64;
             let mut latencies = Vec::with_capacity(1 << 12);
+            let mut waits = Vec::new();
             let mut changes = 0;
             loop {
                 let begun = clock.now();
                 if begun >= until && !latencies.is_empty() {
-                    return Ok::<_, BoxError>((latencies, changes));
+                    return Ok::<_, BoxError>((latencies, waits, changes));
                 }
                 if request.new_names {
                     lock = client.lock(&new_name());
                 }
                 let held = client.acquire(&lock).await?;
+                if baton.is_some() {
+                    waits.push(clock.now().since(begun).as_secs_f64() * 1e6);
+                }
                 let changed = baton.as_ref().map_or(Ok(false), |baton| record_holder(baton, me))?;
                 if request.hold_ms > 0 {
                     // Tokio's timer would add up to a millisecond. The process has no other task.
@@ -90,7 +94,7 @@ pub(crate) async fn run_round<L: LockClient>(
                 client.release(&lock, held).await?;
                 let ended = clock.now();
                 if ends_on_time && ended > until {
-                    return Ok((latencies, changes));
+                    return Ok((latencies, waits, changes));
                 }
                 changes += u64::from(changed);
                 latencies.push(ended.since(begun).as_nanos() as u64);
@@ -100,12 +104,13 @@ pub(crate) async fn run_round<L: LockClient>(
     let mut all = Vec::new();
     let mut result = RoundResult { least: u64::MAX, ..RoundResult::default() };
     while let Some(done) = tasks.join_next().await {
-        let (latencies, changes) = done??;
+        let (latencies, waits, changes) = done??;
         let pairs = latencies.len() as u64;
         result.pairs += pairs;
         result.changes += changes;
         result.least = result.least.min(pairs);
         result.most = result.most.max(pairs);
+        result.waits_us.extend(waits);
         all.extend(latencies);
     }
     result.spent_us = if ends_on_time { until } else { clock.now() }.since(started).as_micros() as u64;
@@ -114,6 +119,13 @@ pub(crate) async fn run_round<L: LockClient>(
     result.allocations = after.allocations - before.allocations;
     result.bytes = after.bytes - before.bytes;
     Ok(result.with_latencies(all))
+}
+
+/// Takes the request's lock, and never releases it.
+pub(crate) async fn keep<L: LockClient>(client: &L, request: &RoundRequest) -> Result<RoundResult, BoxError> {
+    let lock = client.lock(request.name.as_deref().ok_or("the request names no lock")?);
+    std::mem::forget(client.acquire(&lock).await?);
+    Ok(RoundResult::default())
 }
 
 /// Records the holder. Returns whether the previous one was different.

@@ -7,7 +7,7 @@ use leasehold_harness::servers::redis::query;
 use leasehold_harness::servers::{Server, postgres};
 
 use crate::builds::Build;
-use crate::metrics::{Measured, Metrics};
+use crate::metrics::{Measured, Metrics, percentile};
 use crate::process::SubjectProcess;
 use crate::protocol::{RoundRequest, RoundResult};
 use crate::schedule;
@@ -331,11 +331,15 @@ fn measure_round(
     let least = results.iter().map(|result| result.least).min().unwrap_or_default() as f64;
     let each = |metric: fn(&Usage) -> f64| (metric(&after) - metric(&before)) / pairs;
     let memory = children.iter().map(SubjectProcess::memory).sum::<std::io::Result<u64>>()?;
+    let mut waits: Vec<f64> = results.iter().flat_map(|result| &result.waits_us).copied().collect();
+    waits.sort_by(f64::total_cmp);
     Ok(Metrics {
         pairs,
         rate: pairs / seconds,
         p50: median(|results| results.p50_us),
         p99: median(|results| results.p99_us),
+        wait_p50: percentile(&waits, 50),
+        wait_p99: percentile(&waits, 99),
         client: each(|usage| usage.client),
         server: each(|usage| usage.server),
         wake_ups: each(|usage| usage.wake_ups),

@@ -2,9 +2,10 @@
 
 mod advisory;
 pub(crate) mod calls;
+pub(crate) mod contenders;
 mod etcd;
 mod holder;
-mod http;
+pub(crate) mod http;
 mod library;
 mod peers;
 mod polling;
@@ -29,7 +30,10 @@ use self::library::{Library, Style};
 use self::wrapper::Wrapper;
 use crate::builds::Build;
 use crate::protocol::{RoundRequest, RoundResult};
-use crate::round::{LockClient, run_round, skip_names_before};
+use crate::round::{LockClient, keep, run_round, skip_names_before};
+
+const PYTHON_SCRIPT: &str = "python_locks.py";
+const NODE_SCRIPT: &str = "locks.mjs";
 
 /// A lock implementation to benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,10 +52,10 @@ enum Program {
     MultiThread(&'static str),
     /// This executable, on a single-threaded runtime.
     OneThread(&'static str),
-    /// A subject of the script that can import the Python package.
-    Python(&'static str),
-    /// A subject of the script that can import the Node.js package.
-    Node(&'static str),
+    /// A script that can import the Python package, and one of its subjects.
+    Python(&'static str, &'static str),
+    /// A script that can import the Node.js package, and one of its subjects.
+    Node(&'static str, &'static str),
     /// A library of the Go program in `peers`.
     Go(&'static str),
     /// A class in `peers`, and its arguments before the URL.
@@ -60,6 +64,8 @@ enum Program {
     JavaContenders(&'static str),
     /// The Java binding's locks or jobs.
     JavaBinding(&'static str),
+    /// Like `JavaContenders`, with the Java binding.
+    JavaBindingContenders,
 }
 
 const fn subject(name: &'static str, program: Program) -> Subject {
@@ -100,19 +106,27 @@ pub(crate) const HTTP: Subject = one_thread("HTTP client", "http");
 /// The command `leasehold run`.
 pub(crate) const LEASEHOLD_RUN: Subject = one_thread("Leasehold", "run");
 /// The Python package, on one thread.
-pub(crate) const PYTHON_BLOCKING: Subject = subject("Leasehold", Program::Python("blocking"));
+pub(crate) const PYTHON_BLOCKING: Subject = subject("Leasehold", Program::Python(PYTHON_SCRIPT, "blocking"));
 /// The Python package, with asyncio.
-pub(crate) const PYTHON_ASYNCIO: Subject = subject("Leasehold", Program::Python("asyncio"));
+pub(crate) const PYTHON_ASYNCIO: Subject = subject("Leasehold", Program::Python(PYTHON_SCRIPT, "asyncio"));
 /// The Python package's first idempotent calls.
-pub(crate) const PYTHON_CALLS: Subject = subject("Leasehold", Program::Python("calls"));
+pub(crate) const PYTHON_CALLS: Subject = subject("Leasehold", Program::Python(PYTHON_SCRIPT, "calls"));
+/// The Python package's first idempotent calls, whose large result is converted according to its declared type.
+pub(crate) const PYTHON_TYPED_CALLS: Subject = subject("Leasehold", Program::Python(PYTHON_SCRIPT, "typed"));
+/// The same calls, with a pair of functions that convert the result.
+pub(crate) const PYTHON_CODEC_CALLS: Subject =
+    subject("a hand-written codec", Program::Python(PYTHON_SCRIPT, "codec"));
 /// The Python package's first idempotent calls, which insert a row with `db`.
-pub(crate) const PYTHON_INSERTS_WITH_DB: Subject = subject("Leasehold", Program::Python("inserts-db"));
+pub(crate) const PYTHON_INSERTS_WITH_DB: Subject =
+    subject("Leasehold", Program::Python(PYTHON_SCRIPT, "inserts-db"));
 /// The same calls, with a transaction of their own.
-pub(crate) const PYTHON_INSERTS: Subject = subject("without db", Program::Python("inserts"));
+pub(crate) const PYTHON_INSERTS: Subject = subject("without db", Program::Python(PYTHON_SCRIPT, "inserts"));
 /// The Python package's replacement for the lock of redis-py, on one thread.
-pub(crate) const PYTHON_REDIS_LOCK: Subject = subject("leasehold.redis.Lock", Program::Python("replacement"));
+pub(crate) const PYTHON_REDIS_LOCK: Subject =
+    subject("leasehold.redis.Lock", Program::Python(PYTHON_SCRIPT, "replacement"));
 /// The replacement that also has the meaning of redis-py's lock, on one thread.
-pub(crate) const PYTHON_COMPAT_LOCK: Subject = subject("CompatLock", Program::Python("compat"));
+pub(crate) const PYTHON_COMPAT_LOCK: Subject =
+    subject("CompatLock", Program::Python(PYTHON_SCRIPT, "compat"));
 /// The Java binding's reentrant lock.
 pub(crate) const JAVA: Subject = subject("Leasehold", Program::JavaBinding("locks"));
 /// The same, for a URL with Redisson's layout.
@@ -121,7 +135,10 @@ pub(crate) const JAVA_REDISSON_LAYOUT: Subject =
 /// Firings of the Java binding's jobs, or under its ShedLock provider.
 pub(crate) const JAVA_FIRINGS: Subject = subject("Leasehold", Program::JavaBinding("jobs"));
 /// The Node.js package.
-pub(crate) const NODE: Subject = subject("Leasehold", Program::Node("leasehold"));
+pub(crate) const NODE: Subject = subject("Leasehold", Program::Node(NODE_SCRIPT, "leasehold"));
+/// The Node.js package's semaphore.
+pub(crate) const NODE_PERMITS: Subject =
+    subject("Leasehold", Program::Node(NODE_SCRIPT, "leasehold-permits"));
 
 /// The crate `rslock`.
 pub(crate) const RSLOCK: Subject = multi_thread("rslock", "rslock");
@@ -130,15 +147,20 @@ pub(crate) const REDSYNC: Subject = subject("redsync", Program::Go("redsync"));
 /// The lock of the Go module rueidis.
 pub(crate) const RUEIDISLOCK: Subject = subject("rueidislock", Program::Go("rueidislock"));
 /// The lock of redis-py, on one thread.
-pub(crate) const REDIS_PY: Subject = subject("redis-py", Program::Python("redis-py"));
+pub(crate) const REDIS_PY: Subject = subject("redis-py", Program::Python(PYTHON_SCRIPT, "redis-py"));
 /// The lock of redis-py, with asyncio.
-pub(crate) const REDIS_PY_ASYNCIO: Subject = subject("redis-py", Program::Python("redis-py-asyncio"));
+pub(crate) const REDIS_PY_ASYNCIO: Subject =
+    subject("redis-py", Program::Python(PYTHON_SCRIPT, "redis-py-asyncio"));
 /// First calls of an idempotent function of Powertools for AWS Lambda.
-pub(crate) const POWERTOOLS: Subject = subject("Powertools", Program::Python("powertools"));
+pub(crate) const POWERTOOLS: Subject = subject("Powertools", Program::Python(PYTHON_SCRIPT, "powertools"));
 /// The npm package `redlock`.
-pub(crate) const NODE_REDLOCK: Subject = subject("node-redlock", Program::Node("redlock"));
+pub(crate) const NODE_REDLOCK: Subject = subject("node-redlock", Program::Node(NODE_SCRIPT, "redlock"));
 /// The mutex of the npm package `redis-semaphore`.
-pub(crate) const REDIS_SEMAPHORE: Subject = subject("redis-semaphore", Program::Node("redis-semaphore"));
+pub(crate) const REDIS_SEMAPHORE: Subject =
+    subject("redis-semaphore", Program::Node(NODE_SCRIPT, "redis-semaphore"));
+/// The semaphore of the npm package `redis-semaphore`.
+pub(crate) const REDIS_SEMAPHORE_PERMITS: Subject =
+    subject(REDIS_SEMAPHORE.name, Program::Node(NODE_SCRIPT, "redis-semaphore-permits"));
 /// Redisson's lock, through its asynchronous API.
 pub(crate) const REDISSON: Subject = subject("Redisson", Program::Java(&["RedissonPeer", "async"]));
 /// Redisson's lock, on blocking threads.
@@ -168,7 +190,8 @@ pub(crate) const TWO_WRITES: Subject = one_thread("two writes", "two-writes");
 /// An insert and a delete in PostgreSQL or MariaDB.
 pub(crate) const SQL_WRITES: Subject = multi_thread(TWO_WRITES.name, "sql-writes");
 /// An insert from Python that only a unique constraint makes idempotent.
-pub(crate) const UNIQUE_CONSTRAINT: Subject = subject("a unique constraint", Program::Python("unique"));
+pub(crate) const UNIQUE_CONSTRAINT: Subject =
+    subject("a unique constraint", Program::Python(PYTHON_SCRIPT, "unique"));
 /// etcd's built-in lock.
 pub(crate) const ETCD_LOCK: Subject = one_thread("etcd's Lock API", "etcd-lock");
 /// Curator's `InterProcessMutex`.
@@ -192,18 +215,19 @@ impl Subject {
         match self.program {
             Program::MultiThread(what) => bench_command(self.build, &["play", what, url]),
             Program::OneThread(what) => bench_command(self.build, &["play", what, url, "--one-thread"]),
-            Program::Python(subject) => peers::python(self.build, subject, url),
-            Program::Node(subject) => peers::node(self.build, subject, url),
+            Program::Python(script, subject) => peers::python(self.build, script, subject, url),
+            Program::Node(script, subject) => peers::node(self.build, script, subject, url),
             Program::Go(library) => peers::go(library, &addresses(url)?),
             Program::Java(main) => peers::java(main, url, jvm_warm_up),
             Program::JavaContenders(library) => peers::java(&["ContendedPeer", library], url, jvm_warm_up),
             Program::JavaBinding(what) => peers::java_binding(self.build, what, url, jvm_warm_up),
+            Program::JavaBindingContenders => peers::java_binding(self.build, "contenders", url, jvm_warm_up),
         }
     }
 
     /// Returns whether one process runs all contenders.
     pub(crate) fn shares_a_process(&self) -> bool {
-        matches!(self.program, Program::JavaContenders(_))
+        matches!(self.program, Program::JavaContenders(_) | Program::JavaBindingContenders)
     }
 }
 
@@ -250,8 +274,13 @@ pub fn run_subject(what: &str, url: &str, one_thread: bool) -> Result<(), BoxErr
 
 fn run<L: LockClient>(runtime: &Runtime, client: L) -> Result<(), BoxError> {
     let client = Arc::new(client);
-    // Spawn the round, so that all its tasks are scheduled alike.
-    serve(|request| runtime.block_on(async { tokio::spawn(run_round(client.clone(), request)).await? }))
+    serve(|request| {
+        if request.keep {
+            return runtime.block_on(keep(&*client, &request));
+        }
+        // Spawn the round, so that all its tasks are scheduled alike.
+        runtime.block_on(async { tokio::spawn(run_round(client.clone(), request)).await? })
+    })
 }
 
 fn serve(mut run_round: impl FnMut(RoundRequest) -> Result<RoundResult, BoxError>) -> Result<(), BoxError> {

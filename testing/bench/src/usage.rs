@@ -27,8 +27,7 @@ impl Usage {
             usage.wake_ups += wake_ups;
         }
         for server in redis {
-            let pid = server.pid().ok_or_else(|| io::Error::other("the server is not running"))?;
-            usage.server += scheduled(pid.as_raw_nonzero().get().cast_unsigned())?.0;
+            usage.server += server_time(server)?;
             let info = query(server, &["INFO", "commandstats"])?;
             let count = |name: &str| {
                 let digits = info.lines().find_map(|line| line.strip_prefix(name)?.split(',').next());
@@ -39,6 +38,12 @@ impl Usage {
         }
         Ok(usage)
     }
+}
+
+/// Returns the CPU time of a server's main process, in microseconds.
+pub(crate) fn server_time(server: &Server) -> io::Result<f64> {
+    let pid = server.pid().ok_or_else(|| io::Error::other("the server is not running"))?;
+    Ok(scheduled(pid.as_raw_nonzero().get().cast_unsigned())?.0)
 }
 
 /// Returns a process's CPU time in microseconds, and how often its threads were scheduled.

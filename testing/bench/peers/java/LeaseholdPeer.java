@@ -3,7 +3,7 @@ import io.leasehold.Leasehold;
 import io.leasehold.shedlock.LeaseholdLockProvider;
 import java.time.Duration;
 
-/** Benchmarks the Java binding. The arguments are {@code locks} or {@code jobs}, and a store URL. */
+/** Benchmarks the Java binding. The arguments are {@code locks}, {@code contenders} or {@code jobs}, and a URL. */
 final class LeaseholdPeer {
     private static final Duration STANDBY = Duration.ofMinutes(1);
     private static final Duration OVERDUE = Duration.ofHours(1);
@@ -16,6 +16,13 @@ final class LeaseholdPeer {
     }
 
     public static void main(String[] args) {
+        if (args[0].equals("contenders")) {
+            ContendedPeer.serve(() -> {
+                Leasehold own = Leasehold.connect(args[1]);
+                return ContendedPeer.clientOf(name -> own.lock(name).reentrant());
+            });
+            return;
+        }
         Leasehold client = Leasehold.connect(args[1]);
         if (args[0].equals("jobs")) {
             Peer.Firing provider =

@@ -3,16 +3,22 @@
 // Usage: locks.mjs SUBJECT URL
 
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import Redis from "ioredis";
 import { connect } from "leasehold";
-import { Mutex } from "redis-semaphore";
+import { Mutex, Semaphore } from "redis-semaphore";
 import Redlock from "redlock";
 
 const TTL_MILLIS = 30_000;
 /** V8 optimises the code during these locks. */
 const WARM_UP_LOCKS = 20_000;
 const WARM_UP_CALLERS = 16;
+const PERMITS = 200;
+
+/** How long a permit is held. It is zero during the warm-up. */
+let holdMillis = 0;
+const holdPermit = () => (holdMillis > 0 ? sleep(holdMillis) : undefined);
 
 /** Each subject has a function that takes and releases one lock, and one that disconnects. */
 const SUBJECTS = {
@@ -38,6 +44,20 @@ const SUBJECTS = {
     };
     return { lockOnce, close: () => redis.quit() };
   },
+  "leasehold-permits"(url) {
+    const client = connect(url);
+    return { lockOnce: () => client.semaphore("smtp", PERMITS).run(holdPermit), close: () => client.close() };
+  },
+  "redis-semaphore-permits"(url) {
+    const redis = new Redis(url);
+    const lockOnce = async () => {
+      const semaphore = new Semaphore(redis, "smtp", PERMITS);
+      await semaphore.acquire();
+      await holdPermit();
+      await semaphore.release();
+    };
+    return { lockOnce, close: () => redis.quit() };
+  },
 };
 
 const [subject, url] = process.argv.slice(2);
@@ -58,7 +78,8 @@ async function lockWhile(callers, goesOn) {
   return latencies;
 }
 
-async function runRound({ tasks, millis }) {
+async function runRound({ tasks, millis, hold_ms }) {
+  holdMillis = hold_ms;
   const begun = performance.now();
   const latencies = await lockWhile(tasks, () => performance.now() < begun + millis);
   const spent = performance.now() - begun;

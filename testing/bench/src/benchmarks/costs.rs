@@ -1,7 +1,6 @@
 //! Single figures that have no peer.
 
 use std::os::unix::fs::FileExt as _;
-use std::process::Command;
 use std::slice;
 
 use leasehold::Clock;
@@ -13,7 +12,7 @@ use leasehold_harness::servers::standalone::Standalone;
 use super::{Rows, redis};
 use crate::durable;
 use crate::metrics::format_number;
-use crate::process::{SubjectProcess, leasehold_path};
+use crate::process::serve;
 use crate::protocol::{RoundRequest, RoundResult};
 use crate::report::Row;
 use crate::runner::{Budget, Runner};
@@ -23,11 +22,8 @@ const LEASES: usize = 1_000_000;
 
 pub(super) fn http(budget: Budget) -> Rows {
     let redis = redis::open().start()?;
-    let mut command = Command::new(leasehold_path()?);
-    command.args(["serve", "--listen", "127.0.0.1:0", "--store", &url(&redis)]);
-    let (_server, line) = SubjectProcess::spawn("leasehold serve", &mut command)?;
-    let address = line.strip_prefix("listening on http://").ok_or("the server did not start")?;
-    let [http] = Runner::new(address.to_owned(), budget).measure([HTTP], &RoundRequest::uncontended(64))?;
+    let (_server, address) = serve(&url(&redis))?;
+    let [http] = Runner::new(address, budget).measure([HTTP], &RoundRequest::uncontended(64))?;
     let [rate, p99] = [http.metrics.rate, http.metrics.p99 / 1000.0].map(format_number);
     let what = "`leasehold serve` on Redis, 64 connections with a lock each";
     Ok(vec![Row::single(what, format!("{rate} locks/s, p99 {p99} ms"))])

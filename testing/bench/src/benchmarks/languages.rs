@@ -9,8 +9,9 @@ use crate::protocol::RoundRequest;
 use crate::report::Row;
 use crate::runner::{Budget, Runner};
 use crate::subjects::{
-    JAVA, JAVA_REDISSON_LAYOUT, NODE, NODE_REDLOCK, PYTHON_ASYNCIO, PYTHON_BLOCKING, PYTHON_COMPAT_LOCK,
-    PYTHON_REDIS_LOCK, REDIS_PY, REDIS_PY_ASYNCIO, REDIS_SEMAPHORE, REDISSON_THREADS,
+    JAVA, JAVA_REDISSON_LAYOUT, NODE, NODE_PERMITS, NODE_REDLOCK, PYTHON_ASYNCIO, PYTHON_BLOCKING,
+    PYTHON_COMPAT_LOCK, PYTHON_REDIS_LOCK, REDIS_PY, REDIS_PY_ASYNCIO, REDIS_SEMAPHORE,
+    REDIS_SEMAPHORE_PERMITS, REDISSON_THREADS,
 };
 
 pub(super) fn python(budget: Budget) -> Rows {
@@ -51,4 +52,17 @@ pub(super) fn node(budget: Budget) -> Rows {
     let mut rows = Row::against(Row::rate, "Node.js, 1 caller", &one[0], &one[1..]);
     rows.extend(Row::against(Row::rate, "Node.js, 256 callers", &many[0], &many[1..]));
     Ok(rows)
+}
+
+/// The semaphore has a permit for each caller, so nobody has to wait.
+pub(super) fn permits(budget: Budget) -> Rows {
+    let server = redis::open().start()?;
+    let [ours, theirs] = Runner::new(url(&server), budget)
+        .on_redis(slice::from_ref(&server))
+        .with_baseline(&[NODE_PERMITS])
+        .measure(
+            [NODE_PERMITS, REDIS_SEMAPHORE_PERMITS],
+            &RoundRequest { hold_ms: 50, ..RoundRequest::contended(200) },
+        )?;
+    Ok(Row::against(Row::rate, "Node.js, 200 callers hold 200 permits for 50 ms", &ours, [&theirs]))
 }

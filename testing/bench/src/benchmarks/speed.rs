@@ -15,8 +15,8 @@ use crate::protocol::RoundRequest;
 use crate::report::Row;
 use crate::runner::{Budget, Runner};
 use crate::subjects::{
-    JAVA_FIRINGS, LEASEHOLD_CALLS, LEASEHOLD_LOCKS, POWERTOOLS, PYTHON_CALLS, PYTHON_INSERTS,
-    PYTHON_INSERTS_WITH_DB, SHEDLOCK, UNIQUE_CONSTRAINT,
+    JAVA_FIRINGS, LEASEHOLD_CALLS, LEASEHOLD_LOCKS, POWERTOOLS, PYTHON_CALLS, PYTHON_CODEC_CALLS,
+    PYTHON_INSERTS, PYTHON_INSERTS_WITH_DB, PYTHON_TYPED_CALLS, SHEDLOCK, UNIQUE_CONSTRAINT,
 };
 
 const CALLERS: usize = 64;
@@ -65,6 +65,16 @@ pub(super) fn db(budget: Budget) -> Rows {
     to_locks.stop()?;
     to_data.stop()?;
     Ok(rows)
+}
+
+/// The cost of converting a result according to its declared type.
+pub(super) fn typed(budget: Budget) -> Rows {
+    let server = super::redis::open().start()?;
+    let [ours, codec] = Runner::new(redis::url(&server), budget)
+        .on_redis(slice::from_ref(&server))
+        .with_baseline(&[PYTHON_TYPED_CALLS])
+        .measure_latency([PYTHON_TYPED_CALLS, PYTHON_CODEC_CALLS])?;
+    Ok(Row::against(Row::work, "Python calls, typed result of 60 kB", &ours, [&codec]))
 }
 
 /// Against Leasehold's own locks, which a call cannot beat.

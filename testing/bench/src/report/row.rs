@@ -6,6 +6,8 @@ use crate::metrics::{Measured, Metrics, format_number, median};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Table {
+    Waits,
+    Takeover,
     Rate,
     Latency,
     ServerTime,
@@ -16,11 +18,14 @@ pub(super) enum Table {
     Work,
     CallTrips,
     Counts,
+    Growth,
     Single,
 }
 
 impl Table {
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 14] = [
+        Self::Waits,
+        Self::Takeover,
         Self::Rate,
         Self::Latency,
         Self::ServerTime,
@@ -31,12 +36,22 @@ impl Table {
         Self::Work,
         Self::CallTrips,
         Self::Counts,
+        Self::Growth,
         Self::Single,
     ];
 
     /// Returns the title, and the first two lines of the table.
     pub(super) fn head(self) -> (&'static str, &'static str) {
         match self {
+            Self::Waits => (
+                "99th percentile of the wait in ms, with 8 contenders on Redis, a 5 ms hold and a 1 ms round trip",
+                "| Language | Peer | Leasehold | Peer's | Ratio | Median, ours / peer's | Locks/s, ours / peer's | Part |\n\
+                 |---|---|--:|--:|--:|--:|--:|---|",
+            ),
+            Self::Takeover => (
+                "Seconds until a waiter on Redis has the lock of a process that ended without a release",
+                "| Language and ending | Peer | Leasehold | Peer's | Ratio | Part |\n|---|---|--:|--:|--:|---|",
+            ),
             Self::Rate => (
                 "Locks per second, without contention",
                 "| Workload | Peer | Leasehold | Peer's | Ratio | p99 in ms, ours / peer's | Part |\n\
@@ -80,6 +95,10 @@ impl Table {
             Self::Counts => {
                 ("What calls and jobs cost PostgreSQL", "| Measure | Count | Part |\n|---|--:|---|")
             }
+            Self::Growth => (
+                "How costs grow with holders and records",
+                "| Measure | Few | Many | Ratio | Part |\n|---|--:|--:|--:|---|",
+            ),
             Self::Single => ("Other costs", "| Measure | Result | Part |\n|---|---|---|"),
         }
     }
@@ -107,6 +126,20 @@ impl Row {
     ) -> Vec<Self> {
         let others = peers.into_iter().chain(ours.baseline.as_deref());
         others.map(|other| kind(workload, ours, other)).collect()
+    }
+
+    pub(crate) fn waits(language: &str, ours: &Measured, peer: &Measured) -> Self {
+        Self::comparison(
+            Table::Waits,
+            language,
+            [ours, peer],
+            |it| it.wait_p99 / 1000.0,
+            &[|it| it.wait_p50 / 1000.0, |it| it.rate],
+        )
+    }
+
+    pub(crate) fn takeover(workload: &str, ours: &Measured, peer: &Measured) -> Self {
+        Self::comparison(Table::Takeover, workload, [ours, peer], |it| it.wait_p50 / 1e6, &[])
     }
 
     pub(crate) fn rate(workload: &str, ours: &Measured, peer: &Measured) -> Self {
@@ -168,6 +201,11 @@ impl Row {
         Self { table: Table::CallTrips, cells, speedup: None }
     }
 
+    pub(crate) fn growth(what: &str, [few, many]: [f64; 2]) -> Self {
+        let cells = [what.to_owned()].into_iter().chain([few, many, many / few].map(format_number)).collect();
+        Self { table: Table::Growth, cells, speedup: None }
+    }
+
     pub(crate) fn count(what: &str, result: String) -> Self {
         Self { table: Table::Counts, ..Self::single(what, result) }
     }
@@ -183,7 +221,7 @@ impl Row {
         main: Metric,
         more: &[Metric],
     ) -> Self {
-        let is_cost = matches!(table, Table::Latency | Table::ServerTime);
+        let is_cost = matches!(table, Table::Waits | Table::Takeover | Table::Latency | Table::ServerTime);
         let [ours, theirs] = sides.map(|side| main(&side.metrics));
         let ratios = paired_ratios(sides, main);
         let ratio = median(ratios.clone());

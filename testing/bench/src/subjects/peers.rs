@@ -15,7 +15,7 @@ use crate::builds::Build;
 const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers/");
 
 /// Assembles a build's Python package from its source and its module, by linking to both.
-pub(super) fn python(build: Build, subject: &str, url: &str) -> Result<Command, BoxError> {
+pub(super) fn python(build: Build, script: &str, subject: &str, url: &str) -> Result<Command, BoxError> {
     let site = output("python")?;
     let module = build.file("libleasehold_python.so")?;
     let own_site = output_of(build, "python")?;
@@ -41,7 +41,7 @@ pub(super) fn python(build: Build, subject: &str, url: &str) -> Result<Command, 
     make(pip.arg(&site).current_dir(PEERS), &["requirements.txt"], &site)?;
     let mut command =
         interpreter(Language::Python).ok_or("redis-py is missing; `cargo xtask bench` downloads it")?;
-    command.arg(format!("{PEERS}python_locks.py")).arg(subject);
+    command.arg(format!("{PEERS}{script}")).arg(subject);
     let installed = command.get_envs().find(|(name, _)| *name == "PYTHONPATH").and_then(|(_, value)| value);
     let path = std::env::join_paths(installed.into_iter().chain([own_site.as_os_str(), site.as_os_str()]))?;
     command.env("PYTHONPATH", path).arg(url);
@@ -49,10 +49,10 @@ pub(super) fn python(build: Build, subject: &str, url: &str) -> Result<Command, 
 }
 
 /// Installs the peers, and beside them a build's Node.js package, from its source and its library.
-pub(super) fn node(build: Build, subject: &str, url: &str) -> Result<Command, BoxError> {
+pub(super) fn node(build: Build, script: &str, subject: &str, url: &str) -> Result<Command, BoxError> {
     let site = output_of(build, "node")?;
     let modules = site.join("node_modules");
-    for file in ["package.json", "package-lock.json", "locks.mjs"] {
+    for file in ["package.json", "package-lock.json", script] {
         install(&Path::new(PEERS).join("node").join(file), &site.join(file))?;
     }
     let mut npm = Command::new(require("npm")?);
@@ -71,7 +71,7 @@ pub(super) fn node(build: Build, subject: &str, url: &str) -> Result<Command, Bo
     install(&library, &modules.join(format!("leasehold-linux-{arch}-gnu/index.node")))?;
 
     let mut command = Command::new(require("node")?);
-    command.arg(site.join("locks.mjs")).args([subject, url]);
+    command.arg(site.join(script)).args([subject, url]);
     Ok(command)
 }
 

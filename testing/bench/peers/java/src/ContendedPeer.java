@@ -5,20 +5,25 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.IntSummaryStatistics;
 import java.util.List;
+import java.util.Queue;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReferenceArray;
+import java.util.concurrent.locks.Lock;
+import java.util.function.Function;
 import java.util.stream.LongStream;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.redisson.Redisson;
 import org.redisson.api.RFencedLock;
-import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
 
 /**
  * Benchmarks contenders for one lock, as src/round.rs does. Each has a thread, a client and connections of its own, but
- * they share a JVM. The arguments are {@code redisson}, {@code redisson-fenced} or {@code curator}, and a store URL.
+ * they share a JVM. The arguments are {@code redisson}, {@code redisson-fenced}, {@code redisson-fair} or
+ * {@code curator}, and a store URL.
  */
 final class ContendedPeer {
     private static final int WARM_UP_SECONDS = Math.min(10, Peer.MAX_WARM_UP_SECONDS);
@@ -26,12 +31,12 @@ final class ContendedPeer {
     private static final int WARM_UP_NAMES = 4;
 
     /** One client of a library. */
-    private interface Client {
+    interface Client {
         /** Waits for the lock, and returns what releases it. */
         Held acquire(String name) throws Exception;
     }
 
-    private interface Held {
+    interface Held {
         void release() throws Exception;
     }
 
@@ -40,6 +45,8 @@ final class ContendedPeer {
     /** The last holder of each lock. */
     private final AtomicReferenceArray<Client> holders;
     private final AtomicInteger changes = new AtomicInteger();
+    /** The microseconds of each acquire. */
+    private final Queue<Long> waits = new ConcurrentLinkedQueue<>();
 
     private ContendedPeer(int names, int millis, int holdMillis) {
         this.end = System.nanoTime() + millis * 1_000_000L;
@@ -48,13 +55,26 @@ final class ContendedPeer {
     }
 
     public static void main(String[] args) {
+        serve(() -> connect(args[0], args[1]));
+    }
+
+    /** Answers each line of input, and ends the process. */
+    static void serve(Callable<Client> connect) {
         try (BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8))) {
             System.out.println("ready");
             List<Client> clients = new ArrayList<>();
             for (String line = input.readLine(); line != null && !line.isEmpty(); line = input.readLine()) {
+                if (line.contains("\"keep\":true")) {
+                    if (clients.isEmpty()) {
+                        clients.add(connect.call());
+                    }
+                    clients.getFirst().acquire(Peer.match(line, "\"name\":\"([^\"]+)"));
+                    System.out.println("{}");
+                    continue;
+                }
                 if (clients.isEmpty()) {
                     while (clients.size() < Peer.field(line, "tasks")) {
-                        clients.add(connect(args[0], args[1]));
+                        clients.add(connect.call());
                     }
                     runRound(clients, WARM_UP_NAMES, WARM_UP_SECONDS * 1000, 0);
                 }
@@ -84,8 +104,15 @@ final class ContendedPeer {
                 return lock::unlock;
             };
         }
+        if (library.equals("redisson-fair")) {
+            return clientOf(name -> redisson.getFairLock("fair:" + name));
+        }
+        return clientOf(name -> redisson.getLock("redisson:" + name));
+    }
+
+    static Client clientOf(Function<String, Lock> locks) {
         return name -> {
-            RLock lock = redisson.getLock("redisson:" + name);
+            Lock lock = locks.apply(name);
             lock.lock();
             return lock::unlock;
         };
@@ -109,6 +136,7 @@ final class ContendedPeer {
                 + ",\"most\":" + counts.getMax()
                 + ",\"changes\":" + round.changes.get()
                 + ",\"spent_us\":" + millis * 1000L
+                + ",\"waits_us\":" + round.waits
                 + ",\"p50_us\":" + percentileMicros(all, 50)
                 + ",\"p99_us\":" + percentileMicros(all, 99) + "}";
     }
@@ -123,6 +151,7 @@ final class ContendedPeer {
         while (true) {
             long since = System.nanoTime();
             Held held = client.acquire("wanted-" + lock);
+            waits.add((System.nanoTime() - since) / 1000);
             boolean changed = holders.getAndSet(lock, client) != client;
             Thread.sleep(holdMillis);
             held.release();

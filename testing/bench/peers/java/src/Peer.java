@@ -117,8 +117,12 @@ final class Peer {
     }
 
     static int field(String json, String name) {
-        var matches = Pattern.compile('"' + name + "\":(\\d+)").matcher(json).results();
-        return Integer.parseInt(matches.findFirst().orElseThrow().group(1));
+        return Integer.parseInt(match(json, '"' + name + "\":(\\d+)"));
+    }
+
+    /** Returns the first group of the pattern's first match. */
+    static String match(String json, String pattern) {
+        return Pattern.compile(pattern).matcher(json).results().findFirst().orElseThrow().group(1);
     }
 
     private static void warmUp(List<Caller> ways, int callers, int locks) {
