@@ -224,3 +224,60 @@ def test_the_header_of_a_finished_call_gets_no_second_lease_once_the_result_is_f
     until(lambda: post(server, name, key, idempotent=True).status != 409)
     problem(post(server, name, key, idempotent=True), 410)
     assert status(server, name)["state"] == "free"
+
+
+@on_stores(without=["zookeeper"])
+def test_the_retry_of_a_call_gets_its_lease_and_then_its_result(serve, store, name):
+    first = serve(store=store)
+    second = serve(store=store)
+    key = new_key()
+    lease = acquire(first, name, key, idempotent=True)
+    for server in [first, second]:
+        assert identity(acquire(server, name, key, idempotent=True)) == identity(lease)
+    [holder] = status(first, name)["holders"]
+    assert holder["renewals"] == 0
+    expect(release(second, lease, {"result": 1}), 204)
+    assert status(first, name)["state"] == "free"
+    assert refused(first, name, "done", key, idempotent=True)["result"] == 1
+
+
+@on_stores(without=["zookeeper"])
+def test_the_header_of_a_failed_call_gets_no_second_lease(serve, store, name):
+    server = serve(store=store)
+    key = new_key()
+    expect(release(server, acquire(server, name, key, idempotent=True), {"succeeded": False}), 204)
+    problem(post(server, name, key, idempotent=True), 410)
+    acquire(server, name, new_key(), idempotent=True)
+
+
+@on_stores(without=["zookeeper"])
+def test_a_pause_neither_uses_up_the_header_of_a_call_nor_refuses_its_retry(serve, store, name):
+    server = serve("--allow", "pause", store=store)
+    key = new_key()
+    pause = f"/v1/pauses/{name}"
+    expect(server.request("PUT", pause, {"for": "1h"}), 200)
+    refused(server, name, "paused", key, idempotent=True, wait="0s")
+    assert not status(server, name)["holders"]
+    waiter = start_waiting(server, name, key, idempotent=True)
+    expect(server.request("DELETE", pause), 200)
+    lease = expect(waiter.response(), 201)
+    expect(server.request("PUT", pause, {"for": "1h"}), 200)
+    assert identity(acquire(server, name, key, idempotent=True)) == identity(lease)
+
+
+@on_stores(without=["sqlite", "zookeeper"])
+def test_a_call_whose_grant_is_not_answered_keeps_the_lease_of_its_retry(serve, store, name):
+    with Relay(store) as relay:
+        slow = serve(store=relay.url)
+        fast = serve(store=store)
+        key = new_key()
+        expect(release(slow, acquire(slow, f"{name}:first", idempotent=True), {"result": 1}), 204)
+        relay.stall(when=lambda: status(fast, name)["holders"])
+        original = slow.send("POST", path(name), {"ttl": LONG, "idempotent": True}, key)
+        until(lambda: status(fast, name)["holders"])
+        lease = acquire(fast, name, key, idempotent=True)
+        relay.cut()
+        relay.resume()
+        assert identity(expect(original.response(), 201)) == identity(lease)
+        assert slow.stop() == 0
+    assert expect(renew(fast, lease), 200)["token"] == lease["token"]

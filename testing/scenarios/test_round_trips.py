@@ -30,9 +30,11 @@ JOB_LIMITS: dict[str, Counts] = {
 }
 # The harness's `combined.rs` has the library's. The command makes no idempotent calls.
 HTTP_CALL_LIMITS: dict[str, Counts] = {
-    "redis": {"first": 3, "repeat": 1, "first with Idempotency-Key": 7},
-    "postgres": {"first": 2, "repeat": 1, "first with Idempotency-Key": 9},
+    "redis": {"first": 2, "repeat": 1, "first with Idempotency-Key": 3},
+    "postgres": {"first": 2, "repeat": 1, "first with Idempotency-Key": 3},
 }
+# The acquire of a free lock on Redis, without an `Idempotency-Key` and with one.
+HTTP_ACQUIRE_LIMITS = {"lock": 2, "lock with key": 2, "job": 2, "job with key": 2, "once": 3, "once with key": 4}
 
 # A stall can split a round trip in two, but cannot merge two. So the lowest count of at most this many samples stands.
 MAX_SAMPLES = 8
@@ -158,6 +160,27 @@ def test_round_trips_of_an_idempotent_request(store: str, tmp_path: Path) -> Non
             }
 
         assert_within(HTTP_CALL_LIMITS[store], sample)
+
+
+def test_round_trips_of_an_acquire_with_an_idempotency_key(tmp_path: Path) -> None:
+    with Relay(STORES["redis"].patient_url) as relay, Processes(tmp_path) as processes:
+        server = processes.serve(f"--timeout={TIMEOUT // 2}s", store=relay.url)
+        trips = RoundTrips(relay)
+
+        def count(headers: Mapping[str, str], fields: Mapping[str, object]) -> int:
+            before = trips.count
+            api.acquire(server, f"report:{uuid.uuid4()}", headers, **fields)
+            return trips.count - before
+
+        def sample() -> Counts:
+            kinds: dict[str, dict[str, object]] = {"lock": {}, "job": {"job": True}, "once": {"once_key": "sent"}}
+            counts = {}
+            for kind, fields in kinds.items():
+                counts[kind] = count({}, fields)
+                counts[f"{kind} with key"] = count({"Idempotency-Key": str(uuid.uuid4())}, fields)
+            return counts
+
+        assert_within(HTTP_ACQUIRE_LIMITS, sample)
 
 
 def test_an_idempotent_request_still_writes_its_tombstone(tmp_path: Path) -> None:

@@ -12,6 +12,8 @@ super::cases! {
     combined_a_held_lock_is_not_granted [Combined],
     combined_concurrent_claims_have_one_holder_for_each_lock [Combined],
     combined_the_release_of_an_ended_lease_only_marks [Combined],
+    combined_an_ordinary_claim_is_spent_after_its_release [Combined],
+    combined_an_ordinary_claim_is_spent_after_its_expiry [Combined],
     combined_a_transaction_removes_and_creates_markers [MarkerTransactions],
 }
 
@@ -109,6 +111,49 @@ async fn combined_the_release_of_an_ended_lease_only_marks(ctx: &Context) -> Che
         "the first marker must be kept: {outcome:?}"
     );
     Ok(())
+}
+
+/// Takes a free lock that has no marker, with a claim that may be repeated.
+async fn begin_ordinary(ctx: &Context, claim: &Claim, marker: &Marker) -> Check {
+    match combined(ctx)?.claim_ordinary_unless_marked(claim, marker).await? {
+        UnlessMarked::Granted(_) => Ok(()),
+        UnlessMarked::Declined => ctx.one.granted(claim).await.map(drop),
+        other => Err(Failure::new(format!("there is no marker, but the response is {other:?}"))),
+    }
+}
+
+/// Checks that neither a combined request nor an ordinary one grants a claim.
+async fn is_spent(ctx: &Context, claim: &Claim, marker: &Marker) -> Check {
+    let response = combined(ctx)?.claim_ordinary_unless_marked(claim, marker).await?;
+    ensure!(matches!(response, UnlessMarked::Declined), "the id is spent: {response:?}");
+    ctx.two.spent(claim).await
+}
+
+async fn combined_an_ordinary_claim_is_spent_after_its_release(ctx: &Context) -> Check {
+    let (one, two) = ledger(ctx)?;
+    let marker = mark(ctx, &name("charge")?, "done");
+    let claim = ctx.attempt(&marker.name);
+    begin_ordinary(ctx, &claim, &marker).await?;
+    let (outcome, is_released) = match combined(ctx)?.mark_and_release_ordinary(&marker, claim.id).await? {
+        Some(response) => response,
+        None => (one.mark(&marker).await?, false),
+    };
+    ensure!(outcome == MarkerOutcome::Made, "the marker must be created: {outcome:?}");
+    if !is_released {
+        ctx.one.release_held(&claim).await?;
+    }
+    ctx.two.is_free(&marker.name).await?;
+    two.unmark(marker.kind, &marker.name, &marker.key).await?;
+    is_spent(ctx, &claim, &marker).await
+}
+
+async fn combined_an_ordinary_claim_is_spent_after_its_expiry(ctx: &Context) -> Check {
+    let marker = mark(ctx, &name("charge")?, "done");
+    let claim = Claim { ttl: ctx.short(), ..ctx.attempt(&marker.name) };
+    begin_ordinary(ctx, &claim, &marker).await?;
+    let gone = || async { Ok(ctx.two.inspect(&claim.name).await?.holders.is_empty().then_some(())) };
+    ctx.eventually("the expiry of an unrenewed lease", claim.ttl, gone).await?;
+    is_spent(ctx, &claim, &marker).await
 }
 
 async fn combined_a_transaction_removes_and_creates_markers(ctx: &Context) -> Check {

@@ -36,6 +36,41 @@ pub trait Combined: Send + Sync {
     /// As for an unknown outcome.
     async fn mark_and_release(&self, marker: &Marker, id: ClaimId) -> Result<(MarkerOutcome, bool)>;
 
+    /// Like [`claim_unless_marked`](Self::claim_unless_marked), for an ordinary claim: any client may have sent its id, and
+    /// may send it again. An id that is spent is declined, and one that is granted is spent once its lease has ended
+    /// (clause 1). A claim that holds the lock already gets its grant, or is declined. The default declines every claim.
+    ///
+    /// # Errors
+    ///
+    /// As [`Store::claim`](crate::Store::claim).
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`Store::claim`](crate::Store::claim).
+    async fn claim_ordinary_unless_marked(&self, claim: &Claim, marker: &Marker) -> Result<UnlessMarked> {
+        let _ = (claim, marker);
+        Ok(UnlessMarked::Declined)
+    }
+
+    /// Like [`mark_and_release`](Self::mark_and_release), for the lease of an ordinary claim: an id that is released is
+    /// spent. The default does nothing and returns `None`, so that the caller makes separate requests.
+    ///
+    /// # Errors
+    ///
+    /// As [`mark_and_release`](Self::mark_and_release).
+    ///
+    /// # Cancel safety
+    ///
+    /// As for an unknown outcome.
+    async fn mark_and_release_ordinary(
+        &self,
+        marker: &Marker,
+        id: ClaimId,
+    ) -> Result<Option<(MarkerOutcome, bool)>> {
+        let _ = (marker, id);
+        Ok(None)
+    }
+
     /// Returns whether a blocking caller may send these requests through the store's [`Direct`](crate::Direct) instead.
     /// The default is `false`, so that a store which wraps another sees them all.
     fn allows_direct(&self) -> bool {

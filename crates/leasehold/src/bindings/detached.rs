@@ -16,8 +16,8 @@ use leasehold_core::{
 use tokio::sync::watch;
 
 use crate::client::Leasehold;
-use crate::engine::claim::{Record, is_full};
-use crate::engine::ops::{combined, renew, transfer};
+use crate::engine::claim::is_full;
+use crate::engine::ops::{combined, renew};
 pub use crate::engine::options::Validity;
 use crate::engine::options::{AcquireOptions, DetachedOptions, Sharing};
 use crate::engine::state::renewal::Report;
@@ -86,30 +86,18 @@ pub struct Detached {
     lease: Lease,
     reports: watch::Receiver<Report>,
     sharing: Option<Sharing>,
-    origin: Origin,
     /// For how long an earlier request with the same id has held it.
     pub held_for: Option<Duration>,
 }
 
-/// How the claim of a lease was sent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Origin {
-    /// With its tombstone, and perhaps more than once.
-    Ordinary,
-    /// In a combined request, which writes no tombstone.
-    Combined,
-    /// In one combined request and no other. It has been persisted since.
-    Settled,
-}
-
 impl Detached {
-    fn new(mut lease: Lease, id: Option<SharedId>, origin: Origin) -> Result<Self> {
+    fn new(mut lease: Lease, id: Option<SharedId>) -> Result<Self> {
         lease.keeps_on_drop = id.is_some();
         // Its holder chooses the cooldown when it releases the lease.
         lease.shared().mark_unused();
         let reports = lease.shared().reports().ok_or_else(errors::client_closed)?.subscribe();
         let held_for = id.and_then(|id| id.held_for);
-        Ok(Self { lease, reports, sharing: id.map(|id| id.sharing), origin, held_for })
+        Ok(Self { lease, reports, sharing: id.map(|id| id.sharing), held_for })
     }
 
     /// Returns the secret with which the lease is renewed and released.
@@ -135,18 +123,8 @@ impl Detached {
         self.lease.check().map(drop)
     }
 
-    /// Returns whether no copy of its claim can reach the store any more, so that [`mark_and_release`] may end it. That
-    /// is known once it has been [handed out](Self::hand_out).
-    #[must_use]
-    pub fn is_settled(&self) -> bool {
-        self.origin == Origin::Settled
-    }
-
     /// Ensures that the lease is valid and has had its full TTL, just before its holder is told of it.
     pub async fn hand_out(&mut self) -> Result<Validity> {
-        if self.origin == Origin::Combined {
-            self.origin = self.persist().await?;
-        }
         match self.sharing {
             None => revalidate(&[&self.lease]).await?,
             Some(Sharing::New | Sharing::Listed) if !is_full(self.validity().ttl, self.lease.ttl()) => {
@@ -161,21 +139,6 @@ impl Detached {
         self.lease.check()?;
         self.lease.keeps_on_drop = true;
         Ok(self.reports.borrow_and_update().validity)
-    }
-
-    /// Writes the tombstone that a combined claim went without, and returns the origin from then on.
-    async fn persist(&self) -> Result<Origin> {
-        let lease = self.lease.shared().clone();
-        let persist = move |engine: Rc<Engine>| {
-            async move {
-                let record = engine.watchdog.update(&lease, |renewal| renewal.record);
-                // The lease is valid anyway, and dropping it tries again.
-                drop(transfer::persist(&engine, &lease).await);
-                if record == Some(Record::Fresh) { Origin::Settled } else { Origin::Ordinary }
-            }
-            .boxed_local()
-        };
-        self.lease.client().on_engine(persist).await
     }
 
     /// Waits for the result of the next renewal. After any error but `Error::Lost`, the watchdog tries again.
@@ -205,31 +168,37 @@ pub async fn acquire(client: &Leasehold, request: Request<'_>) -> Result<Detache
 async fn claim(Request { name: _, lock, owner, wait, id }: Request<'_>) -> Result<Detached> {
     let held_for = id.and_then(|id| id.held_for);
     let wait = Some(wait).filter(|wait| !wait.is_zero() && held_for.is_none());
-    let detached = DetachedOptions {
-        owner: owner.clone(),
-        id: id.map(|id| (id.id, id.sharing)),
-        may_repeat_claim: true,
-    };
-    let options =
-        Arc::new(AcquireOptions { detached: Some(Box::new(detached)), ..lock.options(wait.is_none())? });
+    let options = options_for(lock.options(wait.is_none())?, owner, id);
     let check = wait.and(lock.marker_check.clone());
     let lease = Acquire::new(lock.client().clone(), options, wait, true).checking(check).one().await?;
-    Detached::new(lease, id, Origin::Ordinary)
+    Detached::new(lease, id)
 }
 
 /// Tries a job's lock once, in the request that also reads its marker. `None` means that the marker exists, or that the
 /// caller must go on with [`acquire`].
-///
-/// Such a claim cannot have a shared id, because the store need not check whether that id is spent.
-pub async fn claim_at_once(lock: &Lock, owner: &Arc<Owner>) -> Result<Option<Detached>> {
+pub async fn claim_at_once(
+    lock: &Lock,
+    owner: &Arc<Owner>,
+    id: Option<SharedId>,
+) -> Result<Option<Detached>> {
     let Some(check) = lock.marker_check.clone() else { return Ok(None) };
-    let detached = DetachedOptions { owner: owner.clone(), id: None, may_repeat_claim: false };
-    let options = Arc::new(AcquireOptions { detached: Some(Box::new(detached)), ..lock.options(true)? });
+    if id.is_some_and(|id| id.sharing != Sharing::New) {
+        return Ok(None);
+    }
+    let options = options_for(lock.options(true)?, owner, id);
     match Acquire::new(lock.client().clone(), options, None, false).checking(Some(check)).one().await {
-        Ok(lease) => Detached::new(lease, None, Origin::Combined).map(Some),
-        Err(Error::Busy(_) | Error::TimedOut { .. }) => Ok(None),
+        Ok(lease) => Detached::new(lease, id).map(Some),
+        // A shared id may be spent because its job is done, which only the marker tells.
+        Err(Error::Busy(_) | Error::TimedOut { .. } | Error::Lost(_)) => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+/// Turns the options of a lock into those of a lease for another program.
+fn options_for(options: AcquireOptions, owner: &Arc<Owner>, id: Option<SharedId>) -> Arc<AcquireOptions> {
+    let id = id.map(|id| (id.id, id.sharing));
+    let detached = DetachedOptions { owner: owner.clone(), id, may_repeat_claim: true };
+    Arc::new(AcquireOptions { detached: Some(Box::new(detached)), ..options })
 }
 
 /// Returns how many requests for a lock wait in this client, without a claim in the store.
@@ -283,9 +252,9 @@ fn forgotten() -> Lost {
     Lost::new(LostReason::StoreForgot)
 }
 
-/// Writes a marker of a lock, whatever has become of the [settled](Detached::is_settled) lease with this id, and releases
-/// that lease in the same request if that is simple. Returns the marker's outcome and whether the lease was released, or
-/// `None` if the store needs separate requests.
+/// Writes a marker of a lock, whatever has become of the lease with this id, and releases that lease in the same request
+/// if that is simple. Returns the marker's outcome and whether the lease was released, or `None` if the store needs
+/// separate requests.
 pub async fn mark_and_release(
     client: &Leasehold,
     marker: Marker,
@@ -294,7 +263,7 @@ pub async fn mark_and_release(
     let send = move |engine: Rc<Engine>| {
         async move {
             let Some(store) = engine.store.combined() else { return Ok(None) };
-            combined::send_release(&engine, store, &marker, id).await.map(Some)
+            combined::send_release(&engine, &marker, store.mark_and_release_ordinary(&marker, id)).await
         }
         .boxed_local()
     };

@@ -129,11 +129,20 @@ impl AcquireOptions {
         self.allows_direct_claim() && self.detached.is_none()
     }
 
-    /// Returns whether a blocking caller may make the first attempt on its own thread, and whether a try may share a
-    /// request with the check for its marker. Either saves more than it costs to persist a detached lease.
+    /// Returns whether a blocking caller may make the first attempt on its own thread. That saves more than it costs to
+    /// persist a detached lease.
     pub(crate) fn allows_direct_claim(&self) -> bool {
-        let may_be_repeated = self.detached.as_ref().is_some_and(|detached| detached.may_repeat_claim);
-        !self.anchored && self.predecessor.is_none() && !may_be_repeated
+        self.allows_combined_claim() && !self.may_repeat_claim()
+    }
+
+    /// Returns whether a try may share a request with the check for its marker.
+    pub(crate) fn allows_combined_claim(&self) -> bool {
+        !self.anchored && self.predecessor.is_none()
+    }
+
+    /// Returns whether another program may send the claim again, so that even its first attempt is an ordinary claim.
+    pub(crate) fn may_repeat_claim(&self) -> bool {
+        self.detached.as_ref().is_some_and(|detached| detached.may_repeat_claim)
     }
 
     /// Returns whether a lease acquired with these options can be handed off to a waiter with the `other`

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::TryFutureExt as _;
 use futures_util::future::try_join;
-use leasehold::bindings::detached::{self, Detached, SharedId, Validity};
+use leasehold::bindings::detached::{self, ClaimId, Detached, SharedId, Validity};
 use leasehold::config::exact;
 use leasehold::jobs::{
     Begun, Claimant, Conditions, Grant, Halt, Phase, Requested, Runner, SavedAttempt, Sharing, Started,
@@ -54,11 +54,10 @@ impl Leases {
 
     async fn claim(&self, request: &Request) -> Result<Acquired> {
         let _waiting = request.may_wait().then(|| self.stats.waiting());
-        let id = match request.id {
-            Some(id) => Some(Box::pin(SharedId::find(&self.client, &request.name, id)).await?),
-            None => None,
-        };
-        let claim = ClientsClaim { leases: self, request, id, was_paused: false };
+        let mut claim = ClientsClaim { leases: self, request, id: None, pause_check: PauseCheck::Due };
+        if let Some(id) = request.id {
+            Box::pin(claim.look_up(id)).await?;
+        }
         if let Some(job) = &request.job {
             return Box::pin(self.begin_job(claim, Requested::new(job.clone()))).await;
         }
@@ -70,6 +69,7 @@ impl Leases {
             if !self.outlasts(request, &problem).await {
                 return Err(problem);
             }
+            claim.pause_check = PauseCheck::Failed;
         }
     }
 
@@ -96,7 +96,7 @@ impl Leases {
                 Box::pin(self.record_skip(request, skipped, &cause, &problem)).await;
                 return Err(problem);
             }
-            claim.was_paused = true;
+            claim.pause_check = PauseCheck::Failed;
             run = skipped.again();
         }
     }
@@ -118,7 +118,7 @@ impl Leases {
             id: lease.id(),
             token: lease.token(),
             job: run.map(|run| Box::new(SavedAttempt::of(run))),
-            idempotent: request.idempotent.as_ref().map(|call| call.granted(&request.owner, &lease)),
+            idempotent: request.idempotent.as_ref().map(|call| call.granted(&request.owner)),
             lock: run.map(|_| lock_digest(&self.client, &request.name)),
         };
         Acquired {
@@ -181,11 +181,30 @@ struct ClientsClaim<'a> {
     request: &'a Request,
     /// Set if the request has an `Idempotency-Key`.
     id: Option<SharedId>,
-    /// Whether it has met a pause, and waits for that to end.
-    was_paused: bool,
+    pause_check: PauseCheck,
+}
+
+/// What a request knows of the pauses before it claims.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum PauseCheck {
+    Due,
+    Passed,
+    /// It has met a pause, or could not read them.
+    Failed,
 }
 
 impl ClientsClaim<'_> {
+    /// Reads what earlier requests with this id have left, and the pauses in the same round trip. A shared claim cannot be
+    /// sent together with that check, because it could not be given back.
+    async fn look_up(&mut self, id: ClaimId) -> Result<()> {
+        let Self { leases, request, .. } = *self;
+        let check = async { Ok(leases.check_pause(request).await) };
+        let (found, checked) = try_join(SharedId::find(&leases.client, &request.name, id), check).await?;
+        self.id = Some(found);
+        self.pause_check = if checked.is_ok() { PauseCheck::Passed } else { PauseCheck::Failed };
+        Ok(())
+    }
+
     fn sharing(&self) -> Sharing {
         match self.id {
             None => Sharing::Own,
@@ -196,22 +215,21 @@ impl ClientsClaim<'_> {
 
     /// Acquires a plain lock.
     async fn without_job(&self) -> Result<Detached> {
-        let Self { leases, request, .. } = *self;
         // A retry must get its lease even if the lock is paused.
         if self.sharing() != Sharing::Granted {
-            Box::pin(leases.check_pause(request)).await?;
+            Box::pin(self.check_pause()).await?;
         }
-        let mut lease = self.acquire(&request.lock).await.map_err(|halt| match halt {
-            Halt::Error(Error::Busy(busy)) => Problem::busy(&busy, !request.wait.is_zero()),
+        let mut lease = self.acquire(&self.request.lock).await.map_err(|halt| match halt {
+            Halt::Error(Error::Busy(busy)) => Problem::busy(&busy, !self.request.wait.is_zero()),
             Halt::Error(error) => error.into(),
             Halt::Stop(problem) => problem,
         })?;
-        Box::pin(lease.hand_out()).await.map_err(|error| not_handed_out(request, error))?;
+        Box::pin(lease.hand_out()).await.map_err(|error| not_handed_out(self.request, error))?;
         Ok(lease)
     }
 
     async fn acquire(&self, lock: &Lock) -> Result<Detached, Halt<Problem>> {
-        let Self { leases, request, id, was_paused: _ } = *self;
+        let Self { leases, request, id, pause_check: _ } = *self;
         let Request { name, owner, .. } = request;
         let left = request.received.after(request.wait).since(leases.client.clock().now());
         let wait = if request.stands_by() { Duration::ZERO } else { left };
@@ -224,12 +242,20 @@ impl ClientsClaim<'_> {
         Ok(lease)
     }
 
+    /// Makes the check that precedes a claim, unless it has passed already.
+    async fn check_pause(&self) -> Result<()> {
+        match self.pause_check {
+            PauseCheck::Passed => Ok(()),
+            PauseCheck::Due | PauseCheck::Failed => self.leases.check_pause(self.request).await,
+        }
+    }
+
     /// Reads the pauses in the same round trip as `requests`. A pause outranks their result, which is then dropped.
     async fn unless_paused<T>(
         &self,
         requests: impl Future<Output = leasehold::Result<T>>,
     ) -> Result<T, Halt<Problem>> {
-        let check = self.leases.check_pause(self.request).map_err(Halt::Stop);
+        let check = self.check_pause().map_err(Halt::Stop);
         let ((), result) = Box::pin(try_join(check, requests.map_err(Halt::Error))).await?;
         Ok(result)
     }
@@ -245,11 +271,11 @@ impl Claimant for ClientsClaim<'_> {
 
     async fn claim_at_once(&self, terms: &Terms<'_>) -> Result<Option<Detached>, Halt<Problem>> {
         // A request that waits for the end of a pause would take and release the lock each time that it looks.
-        if self.id.is_some() || self.was_paused {
+        if self.pause_check == PauseCheck::Failed {
             return Ok(None);
         }
         let lock = terms.apply_to(self.request.lock.clone());
-        self.unless_paused(detached::claim_at_once(&lock, &self.request.owner)).await
+        self.unless_paused(detached::claim_at_once(&lock, &self.request.owner, self.id)).await
     }
 
     /// The client repeats its own request, so no write is retried.

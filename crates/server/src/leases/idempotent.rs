@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use leasehold::bindings::detached::{self, Detached};
+use leasehold::bindings::detached;
 use leasehold::bindings::timeout_of;
 use leasehold::config::exact;
 use leasehold::jobs::idempotent::stored::{Missing, Replay, Stored, Value};
@@ -27,18 +27,12 @@ pub(crate) struct Idempotent {
     fingerprint: Option<Fingerprint>,
     /// The host that holds the lease. The marker names it, and the release need not ask the store.
     holder: Option<String>,
-    /// Whether the request that stores the result may release the lease too.
-    is_settled: bool,
 }
 
 impl Idempotent {
     /// Adds what the release needs to know of the lease.
-    pub(super) fn granted(&self, owner: &Owner, lease: &Detached) -> Self {
-        Self {
-            fingerprint: self.fingerprint.clone(),
-            holder: Some(owner.host.clone()),
-            is_settled: lease.is_settled(),
-        }
+    pub(super) fn granted(&self, owner: &Owner) -> Self {
+        Self { fingerprint: self.fingerprint.clone(), holder: Some(owner.host.clone()) }
     }
 
     /// Returns what tells this request from others with its key. It is empty without a fingerprint.
@@ -98,7 +92,7 @@ impl Leases {
     ) -> Result<Option<Missing>> {
         let client = &self.client;
         let (saved, spec) = self.restore(name, handle)?;
-        let Idempotent { fingerprint, holder, is_settled } = handle.idempotent.clone().unwrap_or_default();
+        let Idempotent { fingerprint, holder } = handle.idempotent.clone().unwrap_or_default();
         let mut owner = caller.clone();
         if let Some(holder) = holder
             && let Ok(host) = parse_label("holder", &holder)
@@ -111,8 +105,7 @@ impl Leases {
         let stored = Stored::new(fingerprint, value);
         // A call has no record and no cooldown, so nothing depends on how long it took.
         let end = RunEnd { remembered: stored.text(), ..RunEnd::new(WorkResult::Succeeded, Duration::ZERO) };
-        let lease =
-            CallsLease { leases: self, name, handle, is_settled, is_released: AtomicBool::new(false) };
+        let lease = CallsLease { leases: self, name, handle, is_released: AtomicBool::new(false) };
         // Once the result is stored, a lease that cannot be released keeps nobody waiting for longer than its TTL.
         let FinishedRun { marked, warning, .. } = run.finish(client, &end, &lease).await;
         marked?;
@@ -141,7 +134,6 @@ struct CallsLease<'a> {
     leases: &'a Leases,
     name: &'a LockName,
     handle: &'a Handle,
-    is_settled: bool,
     /// Whether the request with the marker has released it.
     is_released: AtomicBool,
 }
@@ -155,9 +147,6 @@ impl HeldLease for CallsLease<'_> {
     }
 
     async fn mark_and_release(&self, marker: Marker) -> Option<leasehold::Result<MarkerOutcome>> {
-        if !self.is_settled {
-            return None;
-        }
         let sent =
             detached::mark_and_release(&self.leases.client, marker, self.handle.id).await.transpose()?;
         if let Ok((_, true)) = sent {

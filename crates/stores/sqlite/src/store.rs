@@ -212,6 +212,19 @@ impl Combined for SqliteStore {
     async fn mark_and_release(&self, marker: &Marker, id: ClaimId) -> Result<(MarkerOutcome, bool)> {
         ledger::combined::mark_and_release(self.client(), marker, id).await
     }
+
+    async fn claim_ordinary_unless_marked(&self, claim: &Claim, marker: &Marker) -> Result<UnlessMarked> {
+        // Every claim looks for its tombstone, and a lease that expires gets one when it is removed.
+        self.claim_unless_marked(claim, marker).await
+    }
+
+    async fn mark_and_release_ordinary(
+        &self,
+        marker: &Marker,
+        id: ClaimId,
+    ) -> Result<Option<(MarkerOutcome, bool)>> {
+        ledger::combined::mark_and_release_ordinary(self.client(), marker, id).await.map(Some)
+    }
 }
 
 #[async_trait]

@@ -90,8 +90,14 @@ impl Machine {
 
     /// Records that the claim was sent as a fresh claim, in a batch or on a direct connection.
     pub fn sent_fresh(&mut self, sent: BootTime, timeout: Duration) {
+        self.sent_ordinary(sent, timeout);
+        self.id.record = Record::Fresh;
+    }
+
+    /// Records that the claim was sent as an ordinary claim, in a combined request.
+    pub(crate) fn sent_ordinary(&mut self, sent: BootTime, timeout: Duration) {
         self.phase = Phase::Claiming;
-        self.id = IdState { record: Record::Fresh, ..IdState::UNSENT };
+        self.id = IdState::UNSENT;
         self.step = StepTime { began: sent, due: Some(sent.after(timeout)) };
     }
 

@@ -8,8 +8,8 @@ use leasehold_core::{
     Busy, Capabilities, Claim, Error, Marker, Op, QueuePolicy, Queueing, Result, WAITER_TTL, fault,
 };
 
-use crate::engine::claim::REFRESH;
 use crate::engine::claim::policy::{Kind, OnBusy, Outage, Outlasts, Policy};
+use crate::engine::claim::{REFRESH, Record};
 use crate::engine::context::Engine;
 use crate::engine::context::admission::Urgency;
 use crate::engine::ops::deliver::{self, Granted};
@@ -25,7 +25,7 @@ use crate::telemetry::event::Event;
 /// Serves a waiter as a task, starting from its first attempt if that was sent.
 pub(crate) fn start(engine: &Rc<Engine>, waiter: Admitted, first: Option<FirstAttempt>) {
     let driver = match first {
-        Some(first) => Ok(Driver::resume(engine, first, policy(engine, &waiter))),
+        Some(first) => Ok(Driver::resume(engine, first, first_record(&waiter), policy(engine, &waiter))),
         None => {
             let claims = waiter.request.locks.iter().map(|options| new_claim(engine, options));
             claims.collect::<Result<_>>().map(|claims| Driver::new(engine, claims, policy(engine, &waiter)))
@@ -38,6 +38,11 @@ pub(crate) fn start(engine: &Rc<Engine>, waiter: Admitted, first: Option<FirstAt
             waiter.reply.fail(error);
         }
     }
+}
+
+/// Returns what the grant of a waiter's first attempt leaves in the store.
+pub(super) fn first_record(waiter: &Waiter) -> Record {
+    if waiter.options().may_repeat_claim() { Record::Kept } else { Record::Fresh }
 }
 
 /// Creates a claim, with spare tokens for the tasks that wait behind it. Fails if the store does not support it.

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use leasehold_core::{
-    BootTime, Busy, Claim, ClaimId, Combined, Error, LockName, Lost, LostReason, Marker, MarkerOutcome, Op,
-    Release, ReleaseMode, Renew, Result, State, UnlessMarked,
+    BootTime, Busy, Claim, Combined, Error, LockName, Lost, LostReason, Marker, MarkerOutcome, Op, Release,
+    ReleaseMode, Renew, Result, State, UnlessMarked,
 };
 use tokio::sync::oneshot;
 
@@ -27,7 +27,7 @@ use crate::engine::state::LeaseInner;
 /// if the request has found the marker or was declined.
 pub(super) async fn claim(engine: &Engine, waiter: &Admitted, check: &MarkerCheck) -> Option<FirstAttempt> {
     let options = waiter.options();
-    let is_simple = options.allows_direct_claim() && !acquire::may_follow_release(engine, waiter);
+    let is_simple = options.allows_combined_claim() && !acquire::may_follow_release(engine, waiter);
     let busy = || busy(&options.name);
     let (Some(store), Ok(claim)) =
         (engine.store.combined().filter(|_| is_simple), acquire::new_claim(engine, options))
@@ -39,7 +39,7 @@ pub(super) async fn claim(engine: &Engine, waiter: &Admitted, check: &MarkerChec
     let request = async {
         let claim = Claim { not_after: engine.not_after(), ..claim };
         let attempt = attempt.insert(FirstAttempt { claim, sent: engine.clock.now(), response: None });
-        send_claim(engine, store, attempt, &check.planned).await
+        send_claim(engine, store, attempt, acquire::first_record(waiter), &check.planned).await
     };
     let response = tokio::select! {
         biased;
@@ -72,11 +72,14 @@ async fn send_claim(
     engine: &Engine,
     store: &dyn Combined,
     FirstAttempt { claim, sent, .. }: &FirstAttempt,
+    record: Record,
     marker: &Marker,
 ) -> Result<UnlessMarked> {
-    let name = Some(&claim.name);
-    let response =
-        engine.timed(Op::Claim, name, engine.shared.timeout, store.claim_unless_marked(claim, marker)).await;
+    let request = match record {
+        Record::Fresh => store.claim_unless_marked(claim, marker),
+        Record::Missing | Record::Kept => store.claim_ordinary_unless_marked(claim, marker),
+    };
+    let response = engine.timed(Op::Claim, Some(&claim.name), engine.shared.timeout, request).await;
     if response.is_ok() {
         engine.latency.record(*sent, engine.clock.now());
     }
@@ -148,7 +151,7 @@ pub(crate) fn release_ended(
             let response = if let Some(response) = first {
                 response
             } else {
-                send_release(&engine, store, &marker, ending.renewal.claim_id).await
+                send_release(&engine, &marker, store.mark_and_release(&marker, ending.renewal.claim_id)).await
             };
             drop(marked.send(response.clone().map(|(outcome, _)| outcome)));
             match response {
@@ -171,14 +174,12 @@ pub(crate) fn release_ended(
     });
 }
 
-/// Sends a marker together with the release of a settled lease. Also returns whether the store has released it.
-pub(crate) async fn send_release(
+/// Sends a request that writes this marker and releases a lease.
+pub(crate) async fn send_release<T>(
     engine: &Engine,
-    store: &dyn Combined,
     marker: &Marker,
-    id: ClaimId,
-) -> Result<(MarkerOutcome, bool)> {
-    let request = store.mark_and_release(marker, id);
+    request: impl Future<Output = Result<T>>,
+) -> Result<T> {
     let request = engine.call(Op::Release, Some(&marker.name), engine.shared.timeout, request);
     engine.in_turn(Urgency::Result, request).await
 }

@@ -10,7 +10,7 @@ use leasehold_core::{
 };
 
 use crate::engine::claim::policy::{Outage, Policy};
-use crate::engine::claim::{self, Blocker, Failure, Input, Machine, Step};
+use crate::engine::claim::{self, Blocker, Failure, Input, Machine, Record, Step};
 use crate::engine::context::Engine;
 use crate::engine::ops::deliver::Granted;
 use crate::engine::ops::refusal::Refusal;
@@ -18,7 +18,7 @@ use crate::engine::ops::{release, renew};
 use crate::engine::shared::waiter::PerLock;
 use crate::telemetry::event::Event;
 
-/// A fresh claim that was sent once, in a batch or on a direct connection.
+/// A claim that was sent once: in a batch, in a combined request or on a direct connection.
 #[derive(Debug)]
 pub(crate) struct FirstAttempt {
     pub(crate) claim: Claim,
@@ -66,9 +66,12 @@ impl Driver {
     }
 
     /// Continues from a first attempt.
-    pub(super) fn resume(engine: &Rc<Engine>, first: FirstAttempt, policy: Policy) -> Self {
+    pub(super) fn resume(engine: &Rc<Engine>, first: FirstAttempt, record: Record, policy: Policy) -> Self {
         let mut driver = Self::new(engine, [first.claim].into(), policy);
-        driver.machine.sent_fresh(first.sent, engine.shared.timeout);
+        match record {
+            Record::Fresh => driver.machine.sent_fresh(first.sent, engine.shared.timeout),
+            Record::Missing | Record::Kept => driver.machine.sent_ordinary(first.sent, engine.shared.timeout),
+        }
         if let Some(response) = first.response {
             let input = driver.on_response(response);
             driver.step = Some(driver.advance(input));

@@ -136,6 +136,7 @@ fn settle(
     if let Some(Ok(ClaimStatus { state: State::Granted(grant), server_time, .. })) = response
         && let Some(granted) = Granted::at_once(&engine.shared, claim, sent, grant, server_time)
     {
+        let granted = Granted { record: acquire::first_record(&waiter), ..granted };
         deliver::offer(engine, &waiter, &[granted], Path::Batched);
         return;
     }

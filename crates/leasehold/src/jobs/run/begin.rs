@@ -114,8 +114,9 @@ impl<C: Claimant> Driver<'_, C> {
             (Some(lease), Some(Finding::Unmarked(token))) if token == claimant.grant(&lease).runner.token => {
                 Ok(Turn::HandOver(lease))
             }
+            // A repeated claim is granted without the check. Abandoning a shared one would leave it held.
+            (Some(lease), _) if self.conditions.sharing != Sharing::Own => Ok(Turn::Confirm(lease)),
             (Some(lease), _) => {
-                // A repeated claim is granted without the check.
                 drop(claimant.abandon(lease));
                 Ok(Turn::Watch)
             }

@@ -1,12 +1,13 @@
 //! The requests that concern a lock and one of its markers. They share transactions as claims and releases do.
 
 use leasehold_core::{
-    Claim, ClaimId, ClaimKind, ClaimStatus, Marker, MarkerOutcome, Op, QueuePolicy, Release, Result, State,
-    UnlessMarked,
+    Claim, ClaimId, ClaimKind, ClaimStatus, LockName, Marker, MarkerOutcome, Op, QueuePolicy, Release,
+    ReleaseMode, Result, State, UnlessMarked,
 };
 use rusqlite::params;
 
 use super::{create_marker, find_marker};
+use crate::error;
 use crate::ops::acquire::{self, Lifetime};
 use crate::schema::time::to_sql;
 use crate::state::Client;
@@ -53,11 +54,31 @@ pub(crate) async fn mark_and_release(
     marker: &Marker,
     id: ClaimId,
 ) -> Result<(MarkerOutcome, bool)> {
+    mark_before(client, marker, move |tx, name| tx.release_settled(name, id)).await
+}
+
+pub(crate) async fn mark_and_release_ordinary(
+    client: &Client,
+    marker: &Marker,
+    id: ClaimId,
+) -> Result<(MarkerOutcome, bool)> {
+    mark_before(client, marker, move |tx, name| {
+        tx.update(name, Some(id), |queue, at, _| queue.release(at.boot, id, ReleaseMode::Open))
+    })
+    .await
+}
+
+/// Creates a marker, and makes a release of its lock in the same transaction.
+async fn mark_before(
+    client: &Client,
+    marker: &Marker,
+    release: impl Fn(&mut Transaction<'_>, &LockName) -> error::Result<Release> + Send + 'static,
+) -> Result<(MarkerOutcome, bool)> {
     let name = marker.name.clone();
     let marker = marker.clone();
     let work = move |tx: &mut Transaction<'_>| {
         let outcome = create_marker(tx, &marker)?;
-        Ok((outcome, tx.release_settled(&marker.name, id)? == Release::Released))
+        Ok((outcome, release(tx, &marker.name)? == Release::Released))
     };
     let options = WriteOptions::DURABLE;
     client
