@@ -59,7 +59,8 @@ scripts! {
     /// Submits a claim.
     CLAIM = WRITES [
         "witness", "claim_after_loss", "claim_free", "constants", "claim_busy", "claim_fast_queue", "claim_header",
-        "declared", "counter", "quiet_lock", "claim_fast_shared", "lock", "holders", "queue", "admission", "claim"
+        "declared", "counter", "quiet_lock", "claim_fast_shared", "lock", "waiters", "holders", "queue",
+        "admission", "claim"
     ];
     /// Grants a free lock, and does nothing in any other case.
     CLAIM_FREE = WRITES ["claim_free"];
@@ -69,12 +70,13 @@ scripts! {
     CLAIM_PROPOSED = WRITES ["claim_proposed"];
     /// Submits several claims atomically.
     CLAIM_ALL = WRITES [
-        "constants", "claim_all_header", "declared", "counter", "lock", "holders", "queue", "admission", "claim_all"
+        "constants", "claim_all_header", "declared", "counter", "lock", "waiters", "holders", "queue",
+        "admission", "claim_all"
     ];
     /// Releases a lease or withdraws a waiter.
     RELEASE = WRITES [
-        "constants", "release_fast", "quiet_lock", "release_fast_shared", "declared", "lock", "holders", "queue",
-        "release"
+        "constants", "release_fast", "quiet_lock", "release_fast_shared", "declared", "lock", "waiters",
+        "holders", "queue", "release"
     ];
     /// Releases a plain lease without waiters, and does nothing in any other case.
     RELEASE_FREE = WRITES ["release_free"];
@@ -89,7 +91,7 @@ scripts! {
     /// Renews one plain lease without its tombstone, which may be on another node during a slot migration.
     RENEW_SINGLE = ["constants", "renew_plain", "renew_single"];
     /// Renews leases that are stored in the queue.
-    RENEW_QUEUED = WRITES ["constants", "declared", "lock", "holders", "queue", "renew_queued"];
+    RENEW_QUEUED = WRITES ["constants", "declared", "lock", "waiters", "holders", "queue", "renew_queued"];
     /// Renews one key of such a lease during a slot migration.
     RENEW_MIGRATING = ["constants", "renew_migrating"];
     /// Renews the backups of a lease during a slot migration.
@@ -97,7 +99,7 @@ scripts! {
     /// Returns the keys that have a backup.
     LIST_BACKUPS = ["eviction/list"];
     /// Ends a cooldown early.
-    END_COOLDOWN = WRITES ["constants", "declared", "lock", "holders", "queue", "end_cooldown"];
+    END_COOLDOWN = WRITES ["constants", "declared", "lock", "waiters", "holders", "queue", "end_cooldown"];
     /// Reads the state of a lock.
     INSPECT = READS_LOCK ["bounded", "inspect"];
     /// Scans for keys that may be locks.

@@ -19,7 +19,7 @@ const FORGET_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 struct Sighting {
-    /// The witness as the waiter has left it, or `None` once it is lost.
+    /// The witness as the waiter has left it, with the waiter's position, or `None` once it is lost.
     witness: Option<String>,
     /// When the holder was seen, or the loss was found.
     at: BootTime,

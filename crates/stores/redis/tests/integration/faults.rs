@@ -44,6 +44,7 @@ mod ledger;
 mod lost_leases;
 mod lua54;
 mod many_holders;
+mod many_waiters;
 mod maxmemory;
 mod permissions;
 mod quorum_node;
@@ -51,6 +52,7 @@ mod replicas;
 mod restricted;
 mod server_errors;
 mod size_limits;
+mod work;
 
 use crate::support::claims::{
     cycle, direct_grant, fresh, fresh_grants, numbered, open_socket, settle, settle_all,

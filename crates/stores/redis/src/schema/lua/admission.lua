@@ -16,8 +16,11 @@ local function ahead_of(own, policy)
   local taken, limit = reserved_by_holders()
   local count = holder_count
   if plain or foreign then taken, count = taken + EXCLUSIVE, count + 1 end
-  for at = 1, own and own - 1 or #waiters do
-    local entry = waiters[at]
+  local last = own and own - 1 or waiter_count
+  for at = 1, last do
+    -- Once nothing more fits, the waiters that have not been read only add to the number.
+    if at > #waiters and taken >= limit then return taken, limit, count + last - at + 1 end
+    local entry = read_waiters(at)[at]
     if own or policy == 'F' or string.sub(entry, 33, 33) == 'F' or now - since_of(entry) >= LONG_WAIT then
       local take, of = reserved_by(entry)
       taken, limit, count = taken + take, math.min(limit, of), count + 1
@@ -99,7 +102,8 @@ end
 -- Returns the verdict on a claim, as {kind, ..}. It names a holder by its entry, and a waiter by its index.
 local function decide(claim)
   if claim.not_after and now > claim.not_after then return {'L'} end
-  local waiter_at = index_of(waiters, claim.id)
+  local waiter_at, waiter = find_waiter(claim.id, claim.position)
+  if waiter_at and waiter_at > FIRST_WAITERS then claim.position = tonumber(redis.call('ZSCORE', WAITERS, waiter)) end
   local holder = not waiter_at and find_holder(claim.id)
   local is_plain = plain and plain.id == claim.id
   if not (waiter_at or holder or is_plain) and redis.call('EXISTS', claim.tombstone) == 1 then return {'x'} end
@@ -117,13 +121,13 @@ local function decide(claim)
     if take ~= claim.take or of ~= claim.of then return {'O', take, of} end
     return check_proposal(claim) or {'transfer', old, waiter_at}
   end
-  if waiter_at and (take_of(waiters[waiter_at]) ~= claim.take or limit_of(waiters[waiter_at]) ~= claim.of) then
-    return {'O', take_of(waiters[waiter_at]), limit_of(waiters[waiter_at])}
+  if waiter and (take_of(waiter) ~= claim.take or limit_of(waiter) ~= claim.of) then
+    return {'O', take_of(waiter), limit_of(waiter)}
   end
   if cooldown then return {'cooldown', waiter_at} end
   local taken, limit, count = ahead_of(waiter_at, claim.policy)
   if placeholder_lost() or taken + claim.take > math.min(limit, claim.of) then
-    if not waiter_at and claim.policy ~= 'N' then count = holder_count + #waiters + ((plain or foreign) and 1 or 0) end
+    if not waiter_at and claim.policy ~= 'N' then count = holder_count + waiter_count + ((plain or foreign) and 1 or 0) end
     return {'wait', waiter_at, count}
   end
   return check_proposal(claim) or {'grant', waiter_at}
@@ -171,11 +175,10 @@ local function add_holder(claim, position, take, of, first, run, duration)
 end
 
 local function enqueue(claim)
-  local entry = new_entry(claim, claim.take, claim.of, now)
-  redis.call('ZADD', WAITERS, num(next_position()), entry)
+  claim.position = next_position()
+  add_waiter(new_entry(claim, claim.take, claim.of, now), num(claim.position))
   redis.call('ZADD', DEADLINES, num(now + WAITER_TTL), claim.id)
   redis.call('HSET', INDEX, claim.id, claim.owner .. '|' .. claim.note)
-  table.insert(waiters, entry)
   extend_queue_keys(WAITER_TTL)
 end
 local function keep_waiting(claim, waiter_at)
@@ -218,13 +221,13 @@ function ACTIONS.grant(claim, verdict)
   local first, run = take_or_propose(claim)
   if not first then return {'N', now} end
   local waiter_at = verdict[2]
-  local position = waiter_at and tonumber(redis.call('ZSCORE', WAITERS, waiters[waiter_at]))
-    or (#waiters + holder_count == 0 and 1 or next_position())
+  local entry = waiter_at and read_waiters(waiter_at)[waiter_at]
+  local position = waiter_at and tonumber(redis.call('ZSCORE', WAITERS, entry))
+    or (waiter_count + holder_count == 0 and 1 or next_position())
   -- A waiter may have died unnoticed, so its first grant is short, unless it has just answered a wake-up.
   local duration = waiter_at and not claim.is_woken and math.min(claim.ttl, SHORT_GRANT) or claim.ttl
   if waiter_at then
     -- Keep the parameters that it was queued with.
-    local entry = waiters[waiter_at]
     claim.conversion, claim.delay, claim.at_least = conversion_of(entry), hex(entry, 74), hex(entry, 82)
     withdraw(waiter_at)
   end

@@ -56,8 +56,8 @@ if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
       end
       if joins then
         local ahead = last and redis.call('ZCARD', waiters_key) or 0
-        redis.call('ZADD', waiters_key, string.format('%d', math.max(tonumber(last or 0), tonumber(position)) + 1),
-          string.sub(ARGV[5], 1, 97) .. now)
+        local own_position = math.max(tonumber(last or 0), tonumber(position)) + 1
+        redis.call('ZADD', waiters_key, string.format('%d', own_position), string.sub(ARGV[5], 1, 97) .. now)
         redis.call('ZADD', deadlines_key, string.format('%d%s', time[1] + 2, micros), id)
         local channel, rest = string.match(ARGV[5], '^|%d*|%d*|%d*|%d*|%x*|([^|]*)|(.*)$', 98)
         if channel ~= '' then
@@ -69,7 +69,8 @@ if ARGV[1] ~= '' and string.sub(ARGV[5], 33, 33) ~= 'N' then
           for _, key in ipairs({waiters_key, deadlines_key, index}) do redis.call('PEXPIRE', key, '62000') end
         end
         if current then ahead, next_expiry_in = ahead + 1, math.min(next_expiry_in or left * 1000, left * 1000) end
-        return with_witness({'w', now_micros, ahead, next_expiry_in, 0}, base .. 'w', now_micros, tonumber(ttl or 0))
+        local reply = {'w', now_micros, ahead, next_expiry_in, 0}
+        return with_witness(reply, base .. 'w', now_micros, tonumber(ttl or 0), own_position)
       end
     end
   end

@@ -41,7 +41,7 @@ local function store_summary(is_checked)
     if #parts == 64 then return end
     parts[#parts + 1] = string.format('%s:%d', string.sub(terms, 34), count)
   end
-  if not is_checked and redis.call('ZCARD', DEADLINES) ~= holder_count + #waiters then return end
+  if not is_checked and redis.call('ZCARD', DEADLINES) ~= holder_count + waiter_count then return end
   local text = table.concat(parts, ',')
   -- A full server may reject it.
   if redis.pcall('ZADD', DEADLINES, '0', text) == 1 then summary = text end

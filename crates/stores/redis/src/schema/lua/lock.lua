@@ -8,7 +8,6 @@ local PLAIN_KEY, WAITERS, HOLDERS, DEADLINES, INDEX, BASE -- the plain key, the 
 local current, left -- the plain key's value, and its TTL in milliseconds
 local plain -- the parsed value, if it is a Leasehold lease
 local foreign -- whether it belongs to a third-party client
-local waiters -- the waiters' entries, by position
 local cooldown -- the cooldown, if any
 local freed -- whether anything was removed that a waiter may be waiting for
 

@@ -35,7 +35,7 @@ end
 
 local function waiting_ids()
   local ids = {}
-  for _, entry in ipairs(waiters) do ids[id_of(entry)] = true end
+  for _, entry in ipairs(read_waiters(waiter_count)) do ids[id_of(entry)] = true end
   return ids
 end
 
@@ -48,7 +48,10 @@ local function holders_end()
     if hex(terms, 74) ~= delay or hex(terms, 82) > 0 then is_uniform = false end
   end
   if is_uniform then
-    local latest, is_waiting = redis.call('ZREVRANGE', DEADLINES, '0', num(#waiters), 'WITHSCORES'), waiting_ids()
+    local latest = redis.call('ZREVRANGE', DEADLINES, '0', '0', 'WITHSCORES')
+    if latest[1] and not find_waiter(latest[1]) then return latest[2] + delay * 1000 end
+    local is_waiting = waiting_ids()
+    latest = redis.call('ZREVRANGE', DEADLINES, '0', num(waiter_count), 'WITHSCORES')
     for at = 1, #latest, 2 do
       if not is_waiting[latest[at]] then return latest[at + 1] + delay * 1000 end
     end
@@ -63,9 +66,9 @@ end
 local function extend_queue_keys(micros)
   local remaining = redis.call('PTTL', INDEX)
   local need = micros / 1000
-  if remaining < need then remaining = need + 60000 elseif #waiters ~= 1 and holder_count ~= 1 then return end
+  if remaining < need then remaining = need + 60000 elseif waiter_count ~= 1 and holder_count ~= 1 then return end
   local ttl = num(remaining)
-  if #waiters > 0 then redis.call('PEXPIRE', WAITERS, ttl) end
+  if waiter_count > 0 then redis.call('PEXPIRE', WAITERS, ttl) end
   if holder_count > 0 then redis.call('PEXPIRE', HOLDERS, ttl) end
   redis.call('PEXPIRE', DEADLINES, ttl)
   redis.call('PEXPIRE', INDEX, ttl)
@@ -98,8 +101,7 @@ local function drop_holder(entry)
   freed = true
 end
 local function drop_waiter(at)
-  local entry = table.remove(waiters, at)
-  redis.call('ZREM', WAITERS, entry)
+  local entry = remove_waiter(at)
   redis.call('ZREM', DEADLINES, id_of(entry))
   redis.call('HDEL', INDEX, id_of(entry), 'c' .. id_of(entry))
   freed = true
@@ -132,7 +134,7 @@ local function clamp_deadlines()
       redis.call('PEXPIRE', tombstone_of(id), ms(2 * ttl_of(entry) + TOMBSTONE_TTL))
     end
   end
-  for _, entry in ipairs(waiters) do
+  for _, entry in ipairs(read_waiters(waiter_count)) do
     if (expires[id_of(entry)] or 0) > now + WAITER_TTL then
       redis.call('ZADD', DEADLINES, num(now + WAITER_TTL), id_of(entry))
     end
@@ -149,13 +151,13 @@ local function remove_expired()
   -- Check all tombstones before any change. Ask for those that will soon be needed too, so that one more call is enough.
   for at = first, #expired, 2 do
     local id = expired[at]
-    if not index_of(waiters, id) and not is_declared(tombstone_of(id)) then
+    if not find_waiter(id) and not is_declared(tombstone_of(id)) then
       if ask_for_tombstones(num(now + WAITER_TTL)) then return undeclared end
     end
   end
   for at = first, #expired, 2 do
     local id, expires = expired[at], tonumber(expired[at + 1])
-    local waiter_at = index_of(waiters, id)
+    local waiter_at = find_waiter(id)
     local entry = not waiter_at and expires > 0 and find_holder(id)
     if entry then
       -- On a full server a renewal extends only the tombstone, which outlives the lease by its TTL plus TOMBSTONE_TTL.
@@ -222,7 +224,7 @@ local function load_lock(key, index)
     end
     foreign = not plain and current ~= OCCUPIED
   end
-  waiters = redis.call('ZRANGE', WAITERS, '0', '-1')
+  load_waiters()
   load_holders()
   read_cooldown()
   if current ~= OCCUPIED then
@@ -232,7 +234,7 @@ local function load_lock(key, index)
       cooldown, freed = nil, true
     end
   end
-  if #waiters + holder_count > 0 then
+  if waiter_count + holder_count > 0 then
     if clamp_deadlines() or remove_expired() then return undeclared end
   elseif cooldown and cooldown.expires <= now then
     remove_expired()
@@ -267,11 +269,11 @@ end
 local function wake()
   if cooldown or plain or foreign or placeholder_lost() then return end
   for terms in pairs(groups) do wake_upgrades(terms) end
-  if #waiters == 0 then return end
+  if waiter_count == 0 then return end
   local taken, limit = reserved_by_holders()
   local at = 1
-  while at <= #waiters and taken + 1 <= limit do
-    local entry, unreachable = waiters[at], false
+  while at <= waiter_count and taken + 1 <= limit do
+    local entry, unreachable = read_waiters(at)[at], false
     if taken + take_of(entry) <= math.min(limit, limit_of(entry)) then
       local channel = redis.call('HGET', INDEX, 'c' .. id_of(entry))
       unreachable = channel and notify(channel, id_of(entry))

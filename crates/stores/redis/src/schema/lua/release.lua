@@ -2,7 +2,7 @@
 local failure = load_lock(KEYS[1], KEYS[2])
 if failure then return failure end
 local id, duration, note, tombstone = ARGV[1], (ARGV[3] or 0) * 1000, ARGV[4], KEYS[3]
-local waiter_at = index_of(waiters, id)
+local waiter_at = find_waiter(id)
 local holder = not waiter_at and find_holder(id)
 local reply, lost = 'O', holder and placeholder_lost()
 if plain and plain.id == id then

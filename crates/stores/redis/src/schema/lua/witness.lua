@@ -8,7 +8,7 @@ end
 -- Returns the server time if the witness has gone before its time, or is older than the value that the waiter has seen.
 local function time_if_lost(key, seen)
   local created, writes = read_witness(key)
-  local seen_created, seen_writes, expires = string.match(seen, '^(%d+)|(%d+)|(%d+)$')
+  local seen_created, seen_writes, expires = string.match(seen, '^(%d+)|(%d+)|(%d+)')
   if created == seen_created and tonumber(writes) >= tonumber(seen_writes) then return nil end
   local time = redis.call('TIME')
   local now = time[1] * 1000000 + time[2]
@@ -19,7 +19,8 @@ local function time_if_lost(key, seen)
 end
 
 -- Writes the witness, and adds it to a waiter's reply. `ttl` is the holder's TTL in milliseconds, or 0 without a holder.
-local function with_witness(reply, key, now, ttl)
+-- The waiter's copy ends with `@<position>`, if that is given, so that `find_waiter` gets it with the next request.
+local function with_witness(reply, key, now, ttl, position)
   if ttl <= 0 then return reply end
   ttl = math.floor(math.min(ttl, 86400000))
   local created, writes, expires = read_witness(key)
@@ -27,6 +28,7 @@ local function with_witness(reply, key, now, ttl)
   expires = math.max(tonumber(expires or 0), now + (ttl + 10000) * 1000)
   local text = string.format('%.0f|%.0f|%.0f', created or now, (writes or 0) + 1, expires)
   local result = redis.pcall('SET', key, text, 'PX', string.format('%.0f', (expires - now) / 1000 + 2))
+  if position then text = string.format('%s@%.0f', text, position) end
   return result.ok and {'witness', text, ttl, reply} or reply
 end
 

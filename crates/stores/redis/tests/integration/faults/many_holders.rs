@@ -1,7 +1,8 @@
 //! A lock with many holders: what a request reads, and how the summary of the holders stays correct.
 
-use leasehold_core::{ClaimKind, Clock, LockDelay, State, Store};
+use leasehold_core::{ClaimKind, LockDelay, State, Store};
 
+use crate::faults::work::{Work, frozen, work_of};
 use crate::faults::*;
 
 const HOLDERS: &str = "lh:{lock:pool}:h";
@@ -11,49 +12,9 @@ fn permits(take: u32, of: u32) -> Claim {
     Claim { lock_mode: LockMode::permits(take, of).unwrap(), ..claim("pool") }
 }
 
-/// Starts a server whose clock stands still, and returns it with its time.
-fn frozen(options: &[&str]) -> Option<(Server, u64)> {
-    let server = Server::with_clock(options).map_err(leasehold_testbed::servers::skip).ok()?;
-    let now = Clock::system().wall_micros();
-    server.set_time(now);
-    Some((server, now))
-}
-
 async fn is_admitted(store: &RedisStore, claim: Claim) -> bool {
     let status = store.claim(&non_blocking(claim), ClaimKind::Ordinary).await.unwrap();
     matches!(status.state, State::Granted(_))
-}
-
-/// What the server has done for one request.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Work {
-    commands: usize,
-    arguments: usize,
-    elements_read: usize,
-}
-
-/// Watches the commands of a request. The server does not report the size of a reply, so each range is read once more.
-async fn work_of(server: &Server, request: impl Future) -> Work {
-    let mut monitor = server.connect();
-    redis::cmd("MONITOR").exec(&mut monitor).unwrap();
-    request.await;
-    let _: String = command(server, &["ECHO", "done"]);
-    let mut work = Work::default();
-    loop {
-        let line: String = redis::from_redis_value(monitor.recv_response().unwrap()).unwrap();
-        let (source, quoted) = line.split_once("] \"").unwrap();
-        let words: Vec<&str> = quoted.trim_end_matches('"').split("\" \"").collect();
-        if words[0] == "ECHO" {
-            return work;
-        }
-        if source.ends_with("lua") || words[0] == "EVALSHA" {
-            work.commands += 1;
-            work.arguments += words.len();
-        }
-        if words[0].contains("RANGE") || words[0] == "HGETALL" {
-            work.elements_read += command::<Vec<String>>(server, &words).len();
-        }
-    }
 }
 
 /// Returns the work of each kind of request on a semaphore with this many holders, and one permit left.
