@@ -1,6 +1,7 @@
 //! The stored format: the schema and its migrations, rows and timestamps.
 
 pub(crate) mod columns;
+pub(crate) mod long_queue;
 pub(crate) mod rows;
 pub(crate) mod time;
 

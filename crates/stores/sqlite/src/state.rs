@@ -2,6 +2,7 @@
 
 mod cleanup;
 pub(crate) mod db;
+pub(crate) mod excerpt;
 pub(crate) mod fork;
 pub(crate) mod group_commit;
 mod post_commit;

@@ -9,6 +9,7 @@ use leasehold_core::{
 
 use crate::state::Client;
 use crate::state::db::WriteOptions;
+use crate::state::excerpt::Purpose;
 use crate::state::group_commit::Operation;
 use crate::state::transaction::Transaction;
 
@@ -61,11 +62,13 @@ pub(crate) fn operation(
         check()?;
         let life = tx.life()?;
         let mut is_granted = false;
-        let submitted = tx.update(&request.name, Some(request.id), |queue, at, counter| {
-            let state = kind.submit(queue, at, &request, counter, Some(life.clone()))?;
-            set_liveness(queue, &request, &life, lifetime);
+        let purpose = Purpose::Claim(&request);
+        let submitted = tx.update_for(purpose, &request.name, Some(request.id), |excerpt, at, counter| {
+            let mut state = kind.submit(&mut excerpt.queue, at, &request, counter, Some(life.clone()))?;
+            excerpt.count_unread(&mut state);
+            set_liveness(&mut excerpt.queue, &request, &life, lifetime);
             is_granted = matches!(state, State::Granted(_));
-            Ok(queue_claim_status(queue, request.id, state, at))
+            Ok(queue_claim_status(&excerpt.queue, request.id, state, at))
         });
         // Waiters that synced would keep the database locked, and starve the holder.
         tx.needs_sync |= is_granted && WriteOptions::for_claims([&request]).durable;

@@ -4,6 +4,7 @@ use leasehold_core::{ClaimId, LockName, OnResult, Op, Owner, Release, ReleaseMod
 
 use crate::state::Client;
 use crate::state::db::WriteOptions;
+use crate::state::excerpt::Purpose;
 use crate::state::group_commit::Operation;
 use crate::state::transaction::Transaction;
 
@@ -17,7 +18,9 @@ pub(crate) async fn release(
     // A cooldown must survive a power cut. A plain release need not.
     let options = WriteOptions { durable: matches!(mode, ReleaseMode::Closed { .. }), releases: true };
     let work = move |tx: &mut Transaction<'_>| {
-        tx.update(&request, Some(id), |queue, at, _| queue.release(at.boot, id, mode.clone()))
+        tx.update_for(Purpose::Release(id), &request, Some(id), |excerpt, at, _| {
+            excerpt.queue.release(at.boot, id, mode.clone())
+        })
     };
     client
         .run_batched(

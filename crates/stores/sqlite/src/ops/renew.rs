@@ -6,6 +6,7 @@ use crate::conn::file;
 use crate::error;
 use crate::state::Client;
 use crate::state::db::WriteOptions;
+use crate::state::excerpt::Purpose;
 
 /// Maximum renewals per transaction. More would block other processes for too long.
 const MAX_BATCH: usize = 128;
@@ -22,9 +23,12 @@ pub(crate) async fn renew(client: &Client, batch: &[Renew]) -> Vec<Result<Renewa
                     let renew = |Renew { claim, tenure, .. }: &Renew| {
                         // Keep the liveness id. The renewing process may be short-lived, like `renew` in
                         // a script.
-                        tx.update(&claim.name, Some(claim.id), |queue, at, _| {
-                            queue.renew(at, claim.id, tenure)
-                        })
+                        tx.update_for(
+                            Purpose::Renewal(claim.id),
+                            &claim.name,
+                            Some(claim.id),
+                            |excerpt, at, _| excerpt.queue.renew(at, claim.id, tenure),
+                        )
                     };
                     owned.iter().map(renew).collect::<error::Result<Vec<_>>>()
                 })

@@ -7,7 +7,7 @@ use leasehold_core::{
     BootTime, ClaimId, Held, LockDelay, LockMode, LockName, Note, Owner, Queue, QueueEntry, QueuePolicy,
     StoredCooldown, Token,
 };
-use rusqlite::{Connection, Row, params};
+use rusqlite::{Connection, Params, Row, params};
 
 use crate::error::{Failure, Result};
 use crate::schema::columns::columns;
@@ -22,10 +22,11 @@ columns!(MEMBER: MemberColumns {
 });
 columns!(COOLDOWN: CooldownColumns { version, until, host, user, pid, program, tag, note });
 
-static SELECT_MEMBERS: LazyLock<String> = LazyLock::new(|| {
-    let columns = select_list("", MEMBER.sql, &TEXT_COLUMNS);
-    format!("SELECT {columns} FROM member WHERE name = ? ORDER BY place")
-});
+/// The select list for [`push_member`].
+pub(super) static MEMBER_COLUMNS: LazyLock<String> =
+    LazyLock::new(|| select_list("", MEMBER.sql, &TEXT_COLUMNS));
+pub(super) static SELECT_MEMBERS: LazyLock<String> =
+    LazyLock::new(|| format!("SELECT {} FROM member WHERE name = ? ORDER BY place", *MEMBER_COLUMNS));
 static SELECT_COOLDOWN: LazyLock<String> = LazyLock::new(|| {
     let columns = select_list("", COOLDOWN.sql, &TEXT_COLUMNS);
     format!("SELECT {columns} FROM closure WHERE name = ?")
@@ -36,17 +37,37 @@ fn check_length(queue: &Queue) -> Result<()> {
     Failure::check_limit(queue.members.len(), MAX_QUEUE_ENTRIES, "holders and waiters of one lock")
 }
 
-/// Loads a lock's queue. Of its tombstones, which may number 100,000, loads only the one for `id`.
+/// Loads a lock's queue, with the tombstone for `id`.
 pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>) -> Result<Queue> {
+    let mut queue = load_members(connection, &SELECT_MEMBERS, [name.as_str()])?;
+    load_cooldown_and_tombstone(connection, name, id, &mut queue)?;
+    Ok(queue)
+}
+
+/// Loads the holders and waiters that a query selects.
+pub(super) fn load_members(connection: &Connection, query: &str, values: impl Params) -> Result<Queue> {
     let mut queue = Queue::default();
-    let mut query = connection.prepare_cached(&SELECT_MEMBERS)?;
-    let mut rows = query.query([name.as_str()])?;
+    let mut query = connection.prepare_cached(query)?;
+    let mut rows = query.query(values)?;
     while let Some(row) = rows.next()? {
-        let version: i64 = row.get(MEMBER.version)?;
-        queue.version = queue.version.max(unsigned(version));
-        queue.members.push(decode_entry(row)?);
-        check_length(&queue)?;
+        push_member(&mut queue, row)?;
     }
+    Ok(queue)
+}
+
+pub(super) fn push_member(queue: &mut Queue, row: &Row<'_>) -> Result<()> {
+    queue.version = queue.version.max(unsigned(row.get(MEMBER.version)?));
+    queue.members.push(decode_entry(row)?);
+    check_length(queue)
+}
+
+/// Completes a queue. Of its tombstones, which may number 100,000, loads only the one for `id`.
+pub(crate) fn load_cooldown_and_tombstone(
+    connection: &Connection,
+    name: &LockName,
+    id: Option<ClaimId>,
+    queue: &mut Queue,
+) -> Result<()> {
     let mut query = connection.prepare_cached(&SELECT_COOLDOWN)?;
     let mut rows = query.query([name.as_str()])?;
     if let Some(row) = rows.next()? {
@@ -68,7 +89,7 @@ pub(crate) fn load(connection: &Connection, name: &LockName, id: Option<ClaimId>
             queue.tombstones.insert(id, from_sql(row.get(0)?));
         }
     }
-    Ok(queue)
+    Ok(())
 }
 
 fn decode_entry(row: &Row<'_>) -> Result<QueueEntry> {

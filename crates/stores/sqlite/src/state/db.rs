@@ -361,18 +361,13 @@ impl Db {
 
     /// Returns the current queue of a lock without its expired or dead entries. Writes nothing.
     pub(crate) fn read_queue(&self, name: &LockName, at: Moment) -> Result<Queue> {
-        Ok(self.read_queue_and_cooldown(name, at)?.0)
-    }
-
-    /// Like `read_queue`, but also returns whether a holder's death started a cooldown that is not yet stored.
-    pub(crate) fn read_queue_and_cooldown(&self, name: &LockName, at: Moment) -> Result<(Queue, bool)> {
         let mut queue = rows::load(&self.connection, name, None)?;
         if has_no_rows(&queue) {
             // Every grant advances `last`, so a queue that filled and emptied again still looks changed.
             queue.version = self.read_tokens()?.last;
         }
-        let starts_cooldown = self.liveness.sweep(&mut queue, at.boot);
-        Ok((queue, starts_cooldown))
+        self.liveness.sweep(&mut queue, at.boot);
+        Ok(queue)
     }
 
     /// Closes the database. The liveness file stays locked if this client still holds a lease.

@@ -11,8 +11,9 @@ use rusqlite::Connection;
 use crate::conn::liveness::Liveness;
 use crate::conn::socket::Message;
 use crate::error::{Failure, Result};
-use crate::schema::rows::{self, has_no_rows};
+use crate::schema::rows;
 use crate::schema::time::HostTime;
+use crate::state::excerpt::{Excerpt, Purpose, Reader};
 
 /// The state of one write transaction.
 pub(crate) struct Transaction<'a> {
@@ -41,17 +42,29 @@ impl Transaction<'_> {
         id: Option<ClaimId>,
         apply: impl FnOnce(&mut Queue, Moment, &mut Counter) -> T,
     ) -> Result<T> {
-        let before = self.load(name, id)?;
-        let mut queue = before.clone();
-        self.liveness.sweep(&mut queue, self.at.boot);
-        let result = apply(&mut queue, self.at, &mut self.counter);
-        self.save(name, &before, &queue)?;
+        self.update_for(Purpose::Other, name, id, |excerpt, at, counter| {
+            apply(&mut excerpt.queue, at, counter)
+        })
+    }
+
+    /// Like `update`, but reads only what the request needs of a long queue.
+    pub(crate) fn update_for<T>(
+        &mut self,
+        purpose: Purpose<'_>,
+        name: &LockName,
+        id: Option<ClaimId>,
+        apply: impl FnOnce(&mut Excerpt, Moment, &mut Counter) -> T,
+    ) -> Result<T> {
+        let mut excerpt = self.read(purpose, name, id)?;
+        let result = apply(&mut excerpt, self.at, &mut self.counter);
+        self.save(name, &excerpt.stored, &excerpt.queue)?;
         Ok(result)
     }
 
     /// Releases a lease without reading or writing its tombstone.
     pub(crate) fn release_settled(&mut self, name: &LockName, id: ClaimId) -> Result<Release> {
-        self.update(name, None, |queue, at, _| {
+        self.update_for(Purpose::Release(id), name, None, |excerpt, at, _| {
+            let queue = &mut excerpt.queue;
             let release = queue.release(at.boot, id, ReleaseMode::Open);
             let all = std::mem::take(&mut queue.tombstones);
             for (other, until) in all.iter().filter(|(other, _)| *other != id) {
@@ -70,11 +83,9 @@ impl Transaction<'_> {
         let mut originals = Vec::with_capacity(claims.len());
         let mut pairs = Vec::with_capacity(claims.len());
         for claim in claims {
-            let before = self.load(&claim.name, Some(claim.id))?;
-            let mut queue = before.clone();
-            self.liveness.sweep(&mut queue, self.at.boot);
-            originals.push(before);
-            pairs.push((queue, claim));
+            let excerpt = self.read(Purpose::Other, &claim.name, Some(claim.id))?;
+            originals.push(excerpt.stored);
+            pairs.push((excerpt.queue, claim));
         }
         let result = apply(&mut pairs, self.at, &mut self.counter);
         for (before, (queue, claim)) in originals.iter().zip(&pairs) {
@@ -83,12 +94,9 @@ impl Transaction<'_> {
         Ok(result)
     }
 
-    fn load(&self, name: &LockName, id: Option<ClaimId>) -> Result<Queue> {
-        let mut queue = rows::load(self.connection, name, id)?;
-        if has_no_rows(&queue) {
-            queue.version = self.at.boot.as_nanos();
-        }
-        Ok(queue)
+    fn read(&self, purpose: Purpose<'_>, name: &LockName, tombstone: Option<ClaimId>) -> Result<Excerpt> {
+        Reader { connection: self.connection, liveness: self.liveness, name, tombstone, now: self.at.boot }
+            .read(purpose)
     }
 
     fn save(&mut self, name: &LockName, before: &Queue, queue: &Queue) -> Result<()> {

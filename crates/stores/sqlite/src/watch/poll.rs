@@ -7,6 +7,7 @@ use leasehold_core::{LockName, Readiness, Watch};
 use crate::conn::retry::Cancelled;
 use crate::error::Result;
 use crate::state::db::Db;
+use crate::state::excerpt::{Purpose, Reader};
 
 /// Maximum number of liveness files that one waiter watches. A timer covers the rest.
 const MAX_WATCHED: usize = 8;
@@ -29,7 +30,20 @@ impl Db {
         cancelled: Cancelled<'_>,
     ) -> Result<PollResult> {
         self.read(cancelled, |db, at| {
-            let (queue, starts_cooldown) = db.read_queue_and_cooldown(name, at)?;
+            let (queue, starts_cooldown) = match watch {
+                Watch::Turn(id) | Watch::Hold(id) => {
+                    let reader = Reader {
+                        connection: &db.connection,
+                        liveness: &db.liveness,
+                        name,
+                        tombstone: None,
+                        now: at.boot,
+                    };
+                    let excerpt = reader.read(Purpose::Poll(id))?;
+                    (excerpt.queue, excerpt.starts_cooldown)
+                }
+                Watch::Any(_) => (db.read_queue(name, at)?, false),
+            };
             let mut blockers: Vec<Arc<str>> = Vec::new();
             let position = match watch {
                 Watch::Turn(id) | Watch::Hold(id) => queue.members.iter().position(|entry| entry.id == id),

@@ -9,6 +9,7 @@ mod faults;
 mod file_locks;
 mod history;
 mod liveness;
+mod long_queues;
 mod opening;
 mod support;
 mod upgrades;
