@@ -38,6 +38,9 @@ pub(crate) const SHORTCUTS: Shortcuts = Shortcuts {
     release: include_str!("shortcuts/release.sql"),
     join: include_str!("shortcuts/join.sql"),
     take_turn: include_str!("shortcuts/take_turn.sql"),
+    lock_shared: include_str!("shortcuts/lock_shared.sql"),
+    grant_shared: include_str!("shortcuts/grant_shared.sql"),
+    release_shared: include_str!("shortcuts/release_shared.sql"),
     begin: "BEGIN ISOLATION LEVEL READ COMMITTED",
     // The settings are evaluated before the row is locked.
     lock: "SELECT set_config('idle_in_transaction_session_timeout', '1000', true),

@@ -9,6 +9,7 @@ mod refresh;
 mod release;
 mod renew;
 mod request;
+mod shared;
 pub(crate) mod shortcuts;
 mod sweep;
 mod transaction;

@@ -2,6 +2,7 @@
 
 pub(crate) mod contention;
 pub(crate) mod known_locks;
+pub(crate) mod lease_ids;
 pub(crate) mod position;
 pub(crate) mod read;
 pub(crate) mod status;

@@ -17,6 +17,7 @@ mod pgpool;
 mod pipeline;
 mod pool;
 mod round_trips;
+mod shared;
 mod shedlock;
 mod shortcuts;
 mod standby;

@@ -46,11 +46,11 @@ pub(crate) async fn start() -> Option<(Server, PostgresStore)> {
 pub(crate) fn statements(server: &Server) -> String {
     let sql = "WITH taken AS (DELETE FROM audit RETURNING *)
                SELECT count(*) FILTER (WHERE is_shortcut), count(*) FILTER (WHERE NOT is_shortcut)
-               FROM (SELECT DISTINCT *, statement LIKE '--%' AS is_shortcut FROM taken) statements";
+               FROM (SELECT DISTINCT *, statement LIKE '%-- %' AS is_shortcut FROM taken) statements";
     query(server, sql).unwrap()
 }
 
-async fn connect(server: &Server) -> Client {
+pub(crate) async fn connect(server: &Server) -> Client {
     let (client, connection) = tokio_postgres::connect(&url(server), NoTls).await.unwrap();
     tokio::spawn(connection);
     client

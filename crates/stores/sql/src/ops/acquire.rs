@@ -40,11 +40,8 @@ impl<D: Database> Context<D> {
             // The caller may go on to wait through another process.
             self.client.pool.keep_connection(false);
         }
-        if is_granted
-            && (kind == ClaimKind::Woken || claim.succeeds.is_some())
-            && let Some(shortcuts) = &self.shortcuts
-        {
-            shortcuts.note_lease(claim.id);
+        if is_granted && let Some(shortcuts) = &self.shortcuts {
+            shortcuts.note_grant(claim, kind);
         }
         self.watcher.waiters.update(claim, sent, result.as_ref().ok(), early);
         let label = self.client.label();

@@ -219,7 +219,7 @@ impl<D: Database> Context<D> {
         let mut queue = loaded.queue;
         queue.sweep(at.boot, |_| false);
         if let Some(shortcuts) = &self.shortcuts {
-            shortcuts.contended.set(&claim.name, Contention::of(&queue, claim.id));
+            shortcuts.contended.set(&claim.name, Contention::of(&queue, claim.id, Some(claim.lock_mode)));
         }
         let state = queue.claim(at, claim, &mut Counter { last: loaded.last }, None).ok();
         let state = state.filter(|state| matches!(state, State::Waiting { .. } | State::Closed(_)));

@@ -87,6 +87,30 @@ fn take_batch(backlog: &mut Vec<Job>) -> Vec<Job> {
     backlog.extract_if(.., |job| names.insert(job.request.name().clone())).take(MAX_BATCH).collect()
 }
 
+fn requests(batch: &[Job]) -> Vec<&Request> {
+    batch.iter().map(|job| &job.request).collect()
+}
+
+/// Hands out the responses of a shortcut. Returns the jobs that it declined.
+fn respond_all(batch: Vec<Job>, responses: Result<Vec<Option<Response>>>) -> Vec<Job> {
+    let mut declined = Vec::new();
+    match responses {
+        Ok(responses) => {
+            for (job, response) in batch.into_iter().zip(responses) {
+                match response {
+                    Some(response) => job.respond(Ok(response)),
+                    None => declined.push(job),
+                }
+            }
+        }
+        Err(failure) if failure.recovery() == Recovery::Again => {
+            declined.extend(batch.into_iter().map(|job| Job { was_turned_away: true, ..job }));
+        }
+        Err(failure) => batch.into_iter().for_each(|job| job.respond(Err(failure.clone()))),
+    }
+    declined
+}
+
 impl<D: Database> Context<D> {
     /// Submits an operation and waits for its result. It may still run if the caller goes away.
     pub(crate) async fn submit(self: Arc<Self>, request: Request) -> Result<Response> {
@@ -124,34 +148,35 @@ impl<D: Database> Context<D> {
             self.run_transactions(priority, deadline, batch).await;
             return;
         };
-        let (simple, others) = batch.into_iter().partition(|job| shortcuts.suits_batch(&job.request));
+        batch.sort_unstable_by(|one, other| one.request.name().cmp(other.request.name()));
+        let shared = batch.extract_if(.., |job| shortcuts.suits_shared(&job.request)).collect();
+        let (simple, others): (Vec<_>, Vec<_>) =
+            batch.into_iter().partition(|job| shortcuts.suits_batch(&job.request));
         let simple = async {
-            let declined = self.run_statement(shortcuts, simple).await;
-            self.run_transactions(priority, deadline, declined).await;
+            let responses = self.run_batched(shortcuts, &requests(&simple)).await;
+            self.run_transactions(priority, deadline, respond_all(simple, responses)).await;
         };
-        tokio::join!(simple, self.run_transactions(priority, deadline, others));
+        tokio::join!(
+            simple,
+            self.run_shared_jobs(shortcuts, priority, deadline, shared),
+            self.run_transactions(priority, deadline, others)
+        );
     }
 
-    /// Runs a batch in one statement. Returns the jobs that it declined.
-    async fn run_statement(&self, shortcuts: &ShortcutState, mut batch: Vec<Job>) -> Vec<Job> {
-        batch.sort_unstable_by(|one, other| one.request.name().cmp(other.request.name()));
-        let requests: Vec<&Request> = batch.iter().map(|job| &job.request).collect();
-        let mut declined = Vec::new();
-        match self.run_batched(shortcuts, &requests).await {
-            Ok(responses) => {
-                for (job, response) in batch.into_iter().zip(responses) {
-                    match response {
-                        Some(response) => job.respond(Ok(response)),
-                        None => declined.push(job),
-                    }
-                }
-            }
-            Err(failure) if failure.recovery() == Recovery::Again => {
-                declined.extend(batch.into_iter().map(|job| Job { was_turned_away: true, ..job }));
-            }
-            Err(failure) => batch.into_iter().for_each(|job| job.respond(Err(failure.clone()))),
+    /// Runs the jobs that suit the [statements for shared locks](super::shared), first together and then alone.
+    async fn run_shared_jobs(
+        self: &Arc<Self>,
+        shortcuts: &ShortcutState,
+        priority: Priority,
+        deadline: RetryDeadline,
+        mut batch: Vec<Job>,
+    ) {
+        if batch.len() > 1 {
+            let responses = self.run_shared(shortcuts, &requests(&batch)).await;
+            batch = respond_all(batch, responses);
         }
-        declined
+        let (alone, declined) = batch.into_iter().partition(|job| shortcuts.suits_shared(&job.request));
+        tokio::join!(self.run_each(deadline, alone), self.run_transactions(priority, deadline, declined));
     }
 
     async fn run_transactions(
@@ -165,8 +190,12 @@ impl<D: Database> Context<D> {
         } else {
             Box::pin(self.run_together(priority, batch)).await
         };
+        self.run_each(deadline, alone).await;
+    }
+
+    async fn run_each(self: &Arc<Self>, deadline: RetryDeadline, jobs: Vec<Job>) {
         let mut tasks: JoinSet<()> = JoinSet::new();
-        for job in alone {
+        for job in jobs {
             tasks.spawn(self.clone().run_alone(deadline, job));
         }
         tasks.join_all().await;
@@ -199,7 +228,8 @@ impl<D: Database> Context<D> {
     ) -> Response {
         let response = request.apply(queue, at, counter, self.watcher.address());
         if let Some(shortcuts) = &self.shortcuts {
-            shortcuts.contended.set(request.name(), Contention::of(queue, request.id()));
+            let wanted = request.as_claim().map(|claim| claim.lock_mode);
+            shortcuts.contended.set(request.name(), Contention::of(queue, request.id(), wanted));
         }
         response
     }

@@ -23,7 +23,11 @@ impl<D: Database> Context<D> {
         let is_withdrawal = mode == ReleaseMode::Open && self.ungranted.contains(id);
         let role = if is_withdrawal { Role::Waiter } else { Role::Holder };
         let request = Request::Release { name: name.clone(), id, mode, is_settled, role };
-        let response = self.clone().submit(request).await?;
+        let response = self.clone().submit(request).await;
+        if let Some(shortcuts) = &self.shortcuts {
+            shortcuts.shared_leases.remove(id);
+        }
+        let response = response?;
         self.ungranted.remove(id);
         match response {
             Response::Released(released) => Ok(released),

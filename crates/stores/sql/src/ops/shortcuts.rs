@@ -3,7 +3,7 @@
 //! A request that its statement declines has had no effect, and goes on to a full transaction. So does one that
 //! fails with [`Recovery::Again`], which means that it was turned away at the [gate](super::gate).
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -27,12 +27,11 @@ use crate::schema::rows::decode_token;
 use crate::schema::shortcuts::{BEHIND_ROW_LOCK, ShortcutQueries, SingleQueries};
 use crate::schema::statement::{Row, Statement};
 use crate::state::contention::{ContendedLocks, Contention};
+use crate::state::lease_ids::LeaseIds;
 use crate::state::status::{MAX_WAITER_POLL, TimedStatus};
 
 /// How long shortcuts are not tried after the server has refused one. Each refusal costs a connection.
 const PAUSE: Duration = Duration::from_secs(60);
-/// Maximum unsettled leases remembered.
-const MAX_UNSETTLED: usize = 10_000;
 
 #[derive(Debug)]
 pub(crate) enum Statements {
@@ -64,7 +63,9 @@ pub(crate) struct ShortcutState {
     pub(crate) contended: ContendedLocks,
     /// The leases whose releases are never settled, but worth a statement too: anchored ones that a statement has
     /// granted, and those that were granted after a wait or taken over.
-    unsettled: Mutex<HashSet<ClaimId>>,
+    unsettled: LeaseIds,
+    /// The leases that are not exclusive.
+    pub(super) shared_leases: LeaseIds,
     pause: Pause,
     /// Set once transactions are known to work.
     has_transactions: OnceCell<()>,
@@ -85,7 +86,8 @@ impl ShortcutState {
         Some(Self {
             statements,
             contended: ContendedLocks::default(),
-            unsettled: Mutex::default(),
+            unsettled: LeaseIds::default(),
+            shared_leases: LeaseIds::default(),
             pause: Pause::default(),
             has_transactions: OnceCell::new(),
         })
@@ -105,20 +107,22 @@ impl ShortcutState {
                     && contention == Contention::None
             }
             Request::Release { name: _, id, mode, is_settled, role: _ } => {
-                let suits = *is_settled
-                    || *mode == ReleaseMode::Open && self.unsettled.lock().ignore_poison().contains(id);
-                suits && contention != Contention::Mixed
+                let suits = *is_settled || *mode == ReleaseMode::Open && self.unsettled.contains(*id);
+                suits && matches!(contention, Contention::None | Contention::Exclusive)
             }
         }
     }
 
-    /// Remembers a lease whose release should try the statement.
-    pub(crate) fn note_lease(&self, id: ClaimId) {
-        let mut unsettled = self.unsettled.lock().ignore_poison();
-        if unsettled.len() >= MAX_UNSETTLED {
-            unsettled.clear();
+    /// Remembers which statement the release of a granted claim should try.
+    pub(crate) fn note_grant(&self, claim: &Claim, kind: ClaimKind) {
+        if kind == ClaimKind::Woken || claim.succeeds.is_some() {
+            self.unsettled.insert(claim.id);
         }
-        unsettled.insert(id);
+        if claim.lock_mode == LockMode::EXCLUSIVE {
+            self.shared_leases.remove(claim.id);
+        } else {
+            self.shared_leases.insert(claim.id);
+        }
     }
 }
 
@@ -157,7 +161,7 @@ impl<D: Database> Context<D> {
         let Some(first) = requests.first() else { return Ok(Vec::new()) };
         let each = requests.iter();
         for request in requests.iter().filter(|it| it.as_claim().is_none() && !it.is_settled()) {
-            shortcuts.unsettled.lock().ignore_poison().remove(&request.id());
+            shortcuts.unsettled.remove(request.id());
         }
         let rows = match (&shortcuts.statements, first) {
             (Statements::Batched(queries), Request::Claim { .. }) => {
@@ -187,7 +191,7 @@ impl<D: Database> Context<D> {
             Ok(Some(match request.as_claim() {
                 Some(claim) => {
                     if claim.anchored {
-                        shortcuts.note_lease(claim.id);
+                        shortcuts.unsettled.insert(claim.id);
                     }
                     granted(claim, decode_token(row.int()?)?)
                 }
@@ -232,9 +236,12 @@ impl<D: Database> Context<D> {
         self.rows_of(shortcuts, passage.as_ref(), result, wanted.unwrap_or(batch.len()))
     }
 
-    /// Runs a claim for a lock that others want too. Returns `None` if it needs a full transaction.
+    /// Runs a request that may wait for its lock's row. Returns `None` if it needs a full transaction.
     pub(crate) async fn run_contended(&self, request: &Request) -> Result<Option<Response>> {
         let Some(shortcuts) = self.usable_shortcuts() else { return Ok(None) };
+        if shortcuts.suits_shared(request) {
+            return Ok(self.run_shared(shortcuts, &[request]).await?.pop().flatten());
+        }
         let Request::Claim { claim, kind, is_fresh, role } = request else { return Ok(None) };
         if !is_plain_waiter(claim) {
             return Ok(None);
@@ -315,9 +322,14 @@ impl<D: Database> Context<D> {
         let contention = if next.is_some() { Contention::Exclusive } else { Contention::None };
         shortcuts.contended.set(name, contention);
         for id in [id].into_iter().chain(next) {
-            self.watcher.registry.notify(WaiterTag::of(id), Notification::Go);
+            self.end_wait(id);
         }
         Ok(())
+    }
+
+    /// Ends this client's wait on a claim, if it has one.
+    pub(super) fn end_wait(&self, id: ClaimId) {
+        self.watcher.registry.notify(WaiterTag::of(id), Notification::Go);
     }
 
     /// Sends a batch that commits claims, and returns the rows of one statement. There are none if the server refused it.
@@ -339,7 +351,7 @@ impl<D: Database> Context<D> {
         self.rows_of(shortcuts, passage.as_ref(), result, wanted)
     }
 
-    fn rows_of(
+    pub(super) fn rows_of(
         &self,
         shortcuts: &ShortcutState,
         passage: Option<&Passage>,
@@ -380,7 +392,7 @@ pub(crate) fn granted_status(claim: &Claim, token: Token) -> ClaimStatus {
     status(claim, State::Granted(grant), token.get())
 }
 
-fn granted(claim: &Claim, token: Token) -> Response {
+pub(super) fn granted(claim: &Claim, token: Token) -> Response {
     Response::Claimed(Box::new(Ok(TimedStatus::of(granted_status(claim, token), Duration::ZERO))))
 }
 

@@ -15,6 +15,11 @@ use crate::schema::statement::{Statement, Value};
 /// The index of the statement in a transaction that [locks the row first](ShortcutQueries::behind_row_lock).
 pub(crate) const BEHIND_ROW_LOCK: usize = 2;
 
+/// How many milliseconds a shared claim waits for its lock's row. The server goes on even if the client has given up.
+const CLAIM_ROW_WAIT: u64 = 1000;
+/// The same for a release, which waits as long as a full transaction.
+const RELEASE_ROW_WAIT: u64 = 3000;
+
 /// The condition in a grant that there is no marker, for each syntax. Its parameters are the marker's kind and key.
 const UNMARKED: &str = "(SELECT made FROM {t}mark
                          WHERE kind = $20 AND name = w.name AND mark_key = $21 AND until_at > clock.now) IS NULL";
@@ -33,6 +38,13 @@ pub struct Shortcuts {
     pub join: &'static str,
     /// Grants the lock to its first waiter, for the full TTL.
     pub take_turn: &'static str,
+    /// Locks the rows of the locks `$1` for the next two statements. `{skip_locked}` is empty if it may wait for them, for
+    /// `$2` milliseconds.
+    pub lock_shared: &'static str,
+    /// Grants claims beside other holders.
+    pub grant_shared: &'static str,
+    /// Releases leases that nobody waits for.
+    pub release_shared: &'static str,
     /// Begins a transaction.
     pub begin: &'static str,
     /// Waits for the row of the lock `$1`, so that the queue cannot change under the next statement.
@@ -164,6 +176,10 @@ pub(crate) struct ShortcutQueries {
     release: Arc<ArrayQuery>,
     join: Arc<str>,
     take_turn: Arc<str>,
+    lock_shared: Arc<str>,
+    lock_free_shared: Arc<str>,
+    grant_shared: Arc<str>,
+    release_shared: Arc<str>,
     begin: Arc<str>,
     lock: Arc<str>,
     commit: Arc<str>,
@@ -183,6 +199,10 @@ impl ShortcutQueries {
             }),
             join: expand(sql.join),
             take_turn: expand(sql.take_turn),
+            lock_shared: expand(&sql.lock_shared.replace("{skip_locked}", "")),
+            lock_free_shared: expand(&sql.lock_shared.replace("{skip_locked}", dialect.skip_locked)),
+            grant_shared: expand(sql.grant_shared),
+            release_shared: expand(sql.release_shared),
             begin: expand(sql.begin),
             lock: expand(sql.lock),
             commit: "COMMIT".into(),
@@ -213,33 +233,55 @@ impl ShortcutQueries {
             .statement(leases.map(|(name, id, needs_tombstone)| release_values(name, id, needs_tombstone)))
     }
 
-    /// Returns the release of a settled lease, which shares its statement with the others of a batch.
-    pub(crate) fn release_item(&self, name: &LockName, id: ClaimId) -> Part {
-        self.release.item(release_values(name, id, false).into())
+    /// Returns the release of one lease, which shares its statement with the others of a batch.
+    pub(crate) fn release_item(&self, name: &LockName, id: ClaimId, needs_tombstone: bool) -> Part {
+        self.release.item(release_values(name, id, needs_tombstone).into())
     }
 
     pub(crate) fn join(&self, claim: &Claim) -> [Statement; 4] {
         let values = claim_values(claim).into_iter().chain([max_entries()]);
-        self.behind_row_lock(&claim.name, self.statement(&self.join, values))
+        self.behind_row_lock(self.lock(&claim.name), self.statement(&self.join, values))
     }
 
     pub(crate) fn take_turn(&self, claim: &Claim) -> [Statement; 4] {
         let values = turn_values(claim).into_iter().chain([max_entries()]);
-        self.behind_row_lock(&claim.name, self.statement(&self.take_turn, values))
+        self.behind_row_lock(self.lock(&claim.name), self.statement(&self.take_turn, values))
+    }
+
+    pub(crate) fn grant_shared(&self, claims: &[&Claim]) -> [Statement; 4] {
+        let lock = self.lock_shared(claims.iter().map(|claim| &claim.name), CLAIM_ROW_WAIT);
+        let values = arrays(claims.iter().copied().map(claim_values)).into_iter().chain([max_entries()]);
+        self.behind_row_lock(lock, self.statement(&self.grant_shared, values))
+    }
+
+    /// Each lease comes with whether it needs a tombstone.
+    pub(crate) fn release_shared(&self, leases: &[(&LockName, ClaimId, bool)]) -> [Statement; 4] {
+        let lock = self.lock_shared(leases.iter().map(|(name, _, _)| *name), RELEASE_ROW_WAIT);
+        let rows =
+            leases.iter().map(|&(name, id, needs_tombstone)| release_values(name, id, needs_tombstone));
+        let values = arrays(rows).into_iter().chain([max_entries()]);
+        self.behind_row_lock(lock, self.statement(&self.release_shared, values))
+    }
+
+    fn lock(&self, name: &LockName) -> Statement {
+        Statement::new(&self.lock, vec![name.as_str().into()])
+    }
+
+    /// Waits for the row only if there is one name, so that no lock delays another.
+    fn lock_shared<'a>(&self, names: impl ExactSizeIterator<Item = &'a LockName>, millis: u64) -> Statement {
+        let text = if names.len() == 1 { &self.lock_shared } else { &self.lock_free_shared };
+        let mut values = arrays(names.map(|name| [Value::from(name.as_str())]));
+        values.push(number(millis));
+        Statement::new(text, values)
     }
 
     fn statement(&self, text: &Arc<str>, values: impl IntoIterator<Item = Value>) -> Statement {
         Statement::new(text, [self.listener_id.clone()].into_iter().chain(values).collect())
     }
 
-    /// Returns a transaction that runs `statement` with a snapshot that is newer than the row lock.
-    fn behind_row_lock(&self, name: &LockName, statement: Statement) -> [Statement; 4] {
-        [
-            Statement::new(&self.begin, Vec::new()),
-            Statement::new(&self.lock, vec![name.as_str().into()]),
-            statement,
-            Statement::new(&self.commit, Vec::new()),
-        ]
+    /// Returns a transaction that runs `statement` with a snapshot that is newer than the row locks of `lock`.
+    fn behind_row_lock(&self, lock: Statement, statement: Statement) -> [Statement; 4] {
+        [Statement::new(&self.begin, Vec::new()), lock, statement, Statement::new(&self.commit, Vec::new())]
     }
 }
 
