@@ -18,7 +18,7 @@ use leasehold_core::{
 use crate::conn::Client;
 use crate::conn::database::Database;
 use crate::error::Failure;
-use crate::ledger::combined::{self, MarkedClaims};
+use crate::ledger::combined::{self, MarkedClaims, Tombstone};
 use crate::ops::{Context, list};
 use crate::schema::{Setup, setup};
 use crate::{doctor, ledger};
@@ -264,10 +264,33 @@ impl<D: Database> Combined for SqlStore<D> {
     }
 
     async fn mark_and_release(&self, marker: &Marker, id: ClaimId) -> Result<(MarkerOutcome, bool)> {
+        self.release_with_marker(marker, id, Tombstone::Skipped).await
+    }
+
+    async fn claim_ordinary_unless_marked(&self, claim: &Claim, marker: &Marker) -> Result<UnlessMarked> {
+        // Every claim looks for its tombstone, and a lease that expires gets one when it is removed.
+        self.claim_unless_marked(claim, marker).await
+    }
+
+    async fn mark_and_release_ordinary(
+        &self,
+        marker: &Marker,
+        id: ClaimId,
+    ) -> Result<Option<(MarkerOutcome, bool)>> {
+        self.release_with_marker(marker, id, Tombstone::Written).await.map(Some)
+    }
+}
+
+impl<D: Database> SqlStore<D> {
+    async fn release_with_marker(
+        &self,
+        marker: &Marker,
+        id: ClaimId,
+        tombstone: Tombstone,
+    ) -> Result<(MarkerOutcome, bool)> {
         self.client().pool.leases.remove(id);
-        let result =
-            self.client().with_tables(|| combined::mark_and_release(self.context(), marker, id)).await;
-        result.map_err(self.failed(Op::Ledger, Some(&marker.name)))
+        let request = || combined::mark_and_release(self.context(), marker, id, tombstone);
+        self.client().with_tables(request).await.map_err(self.failed(Op::Ledger, Some(&marker.name)))
     }
 }
 

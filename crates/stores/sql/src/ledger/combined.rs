@@ -214,10 +214,18 @@ fn found(row: Option<Row>, wanted: &Marker) -> Result<UnlessMarked> {
     Ok(marker.map_or(UnlessMarked::Declined, |marker| UnlessMarked::Marked(Box::new(marker))))
 }
 
+/// What a release does about the tombstone of its lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tombstone {
+    Written,
+    Skipped,
+}
+
 pub(crate) async fn mark_and_release<D: Database>(
     context: &Context<D>,
     marker: &Marker,
     id: ClaimId,
+    tombstone: Tombstone,
 ) -> Result<(MarkerOutcome, bool)> {
     let client = &context.client;
     let name = &marker.name;
@@ -226,9 +234,10 @@ pub(crate) async fn mark_and_release<D: Database>(
     };
     let mut parts = Parts::new(client);
     let existing = parts.put_marker(marker)?;
+    let needs_tombstone = tombstone == Tombstone::Written;
     let released = match &shortcuts.statements {
-        Statements::Batched(queries) => parts.push(queries.release_item(name, id)),
-        Statements::Single(queries) => parts.push_all(queries.release(name, id, false)),
+        Statements::Batched(queries) => parts.push(queries.release_item(name, id, needs_tombstone)),
+        Statements::Single(queries) => parts.push_all(queries.release(name, id, needs_tombstone)),
     };
     let mut written = write(client, Kind::Write, slice::from_ref(name), parts.all).await?;
     let outcome = written.outcome(existing, marker).map_err(Failure::unknown)?;
