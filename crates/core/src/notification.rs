@@ -35,7 +35,12 @@ impl Queue {
     /// turn has come, and the first waiter. Returns nothing if the version is unchanged.
     pub fn concerns<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a QueueEntry, Notification)> {
         let changed = self.version != before.version;
-        let stays = |old: &QueueEntry| self.members.iter().any(|new| new.id == old.id);
+        // Most entries keep their position, which saves a pass over the queue for each.
+        let stays = |old: &QueueEntry| {
+            let same_position = self.members.binary_search_by_key(&old.position, |new| new.position);
+            same_position.is_ok_and(|at| self.members[at].id == old.id)
+                || self.members.iter().any(|new| new.id == old.id)
+        };
         let gone = before.members.iter().filter(move |old| changed && !stays(old));
         let ready = changed.then(|| self.ready()).into_iter().flatten();
         let first = self.members.iter().find(|entry| changed && entry.held.is_none());
