@@ -74,7 +74,7 @@ pub(crate) fn operation(
         tx.needs_sync |= is_granted && WriteOptions::for_claims([&request]).durable;
         submitted
     };
-    let options = WriteOptions::LEASE;
+    let options = WriteOptions::CLAIM;
     Operation { name: claim.name.clone(), options, needs_liveness: true, work: Box::new(work) }
 }
 
@@ -84,7 +84,7 @@ pub(crate) async fn claim_all(client: &Client, claims: &[Claim], lifetime: Lifet
     let result = client
         .run(Op::Claim, None, move |db, cancelled| {
             let life = db.liveness.register()?;
-            db.write(WriteOptions::LEASE, cancelled, |tx| {
+            db.write(WriteOptions::CLAIM, cancelled, |tx| {
                 check()?;
                 let result = tx.update_all(&request, |pairs, at, counter| {
                     let batch = Queue::claim_all(at, pairs, counter, Some(&life))?;

@@ -16,7 +16,8 @@ pub(crate) async fn release(
 ) -> Result<Release> {
     let request = name.clone();
     // A cooldown must survive a power cut. A plain release need not.
-    let options = WriteOptions { durable: matches!(mode, ReleaseMode::Closed { .. }), releases: true };
+    let options =
+        WriteOptions { durable: matches!(mode, ReleaseMode::Closed { .. }), ..WriteOptions::RELEASE };
     let work = move |tx: &mut Transaction<'_>| {
         tx.update_for(Purpose::Release(id), &request, Some(id), |excerpt, at, _| {
             excerpt.queue.release(at.boot, id, mode.clone())
@@ -38,7 +39,7 @@ pub(crate) async fn release_settled(
     let operations = leases.iter().map(|(name, id)| {
         let request = name.clone();
         let id = *id;
-        let options = WriteOptions { durable: false, releases: true };
+        let options = WriteOptions::RELEASE;
         let work = move |tx: &mut Transaction<'_>| tx.release_settled(&request, id);
         Operation { name: name.clone(), options, needs_liveness: false, work: Box::new(work) }
     });

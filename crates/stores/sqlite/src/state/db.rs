@@ -10,7 +10,7 @@ use rusqlite::Connection;
 use crate::config::Settings;
 use crate::conn::file::{self, Files, Opened};
 use crate::conn::liveness::Liveness;
-use crate::conn::retry::{Cancelled, while_busy};
+use crate::conn::retry::{Cancelled, while_busy, while_busy_yielding};
 use crate::conn::socket::Message;
 use crate::error::{Failure, Result, is_busy};
 use crate::schema::columns::columns;
@@ -59,17 +59,21 @@ pub(crate) struct WriteOptions {
     pub(crate) durable: bool,
     /// Whether it releases a lock, and so may use the reserved space when the disk is full.
     pub(crate) releases: bool,
+    /// Whether it lets other writers go first while the file is busy. Claims do, because every waiter keeps sending them.
+    pub(crate) yields: bool,
 }
 
 impl WriteOptions {
-    pub(crate) const LEASE: Self = Self { durable: false, releases: false };
-    pub(crate) const DURABLE: Self = Self { durable: true, releases: false };
+    pub(crate) const LEASE: Self = Self { durable: false, releases: false, yields: false };
+    pub(crate) const CLAIM: Self = Self { yields: true, ..Self::LEASE };
+    pub(crate) const RELEASE: Self = Self { releases: true, ..Self::LEASE };
+    pub(crate) const DURABLE: Self = Self { durable: true, ..Self::LEASE };
 
     /// Returns the options for writing the leases of `claims`. The write is durable if any claim has a lock delay or
     /// `at_least`, because the resulting cooldown must survive a power cut.
     pub(crate) fn for_claims<'a>(claims: impl IntoIterator<Item = &'a Claim>) -> Self {
         let has_cooldown = |claim: &Claim| claim.lock_delay != LockDelay::NONE;
-        Self { durable: claims.into_iter().any(has_cooldown), releases: false }
+        Self { durable: claims.into_iter().any(has_cooldown), ..Self::LEASE }
     }
 }
 
@@ -201,7 +205,7 @@ impl Db {
         let mut reopened = false;
         let mut durable = options.durable;
         loop {
-            match self.attempt(durable, cancelled, &mut work) {
+            match self.attempt(WriteOptions { durable, ..options }, cancelled, &mut work) {
                 Ok(Attempt::Done(result, messages)) => {
                     self.deliver(messages);
                     self.remove_dead_clients();
@@ -228,14 +232,14 @@ impl Db {
 
     fn attempt<T>(
         &self,
-        durable: bool,
+        WriteOptions { durable, releases: _, yields }: WriteOptions,
         cancelled: Cancelled<'_>,
         work: &mut impl FnMut(&mut Transaction<'_>) -> Result<T>,
     ) -> Result<Attempt<T>> {
         if durable {
             self.synchronous("FULL")?;
         }
-        let done = self.transact(cancelled, || {
+        let done = self.transact(yields, cancelled, || {
             let Tokens { last, high_water } = self.read_tokens()?;
             let counter = Counter { last };
             let messages = Vec::new();
@@ -275,11 +279,13 @@ impl Db {
     /// Runs `work` between `BEGIN IMMEDIATE` and `COMMIT`. Rolls back on an outer or inner error.
     fn transact<T, E>(
         &self,
+        yields: bool,
         cancelled: Cancelled<'_>,
         work: impl FnOnce() -> Result<Result<T, E>>,
     ) -> Result<Result<T, E>> {
         self.rollback_if_open()?;
-        while_busy(cancelled, || {
+        let retry = if yields { while_busy_yielding } else { while_busy };
+        retry(cancelled, || {
             let begun = self.connection.prepare_cached("BEGIN IMMEDIATE")?.execute([]);
             self.progress.set_blocked(begun.as_ref().is_err_and(is_busy));
             Ok(begun?)
@@ -318,7 +324,7 @@ impl Db {
     fn raise_high_water(&self, last: u64, cancelled: Cancelled<'_>) -> Result<()> {
         let mark = to_sql(last.saturating_add(HIGH_WATER_AHEAD));
         self.synchronous("FULL")?;
-        let raised = self.transact(cancelled, || {
+        let raised = self.transact(false, cancelled, || {
             let mut update =
                 self.connection.prepare_cached("UPDATE state SET high_water = max(high_water, ?)")?;
             update.execute([mark])?;

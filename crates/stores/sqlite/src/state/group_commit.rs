@@ -112,6 +112,7 @@ impl Db {
         let options = WriteOptions {
             durable: items.iter().any(|item| item.options().durable),
             releases: items.iter().any(|item| item.options().releases),
+            yields: items.iter().all(|item| item.options().yields),
         };
         let items = std::cell::RefCell::new(items);
         let cancelled = || items.try_borrow().is_ok_and(|items| items.iter().all(|item| item.is_cancelled()));
