@@ -106,6 +106,16 @@ impl<'a> Job<'a> {
         wait::until(&format!("the work has started {count} times"), || self.starts().len() >= count);
     }
 
+    /// Waits until this many more runs have ended. A run that a stop interrupts would rightly start again on another host.
+    fn wait_for_more_runs(&self, count: usize) {
+        let runs = self.starts().len() + count;
+        self.wait_for_starts(runs);
+        wait::until(&format!("{runs} runs have succeeded"), || {
+            let history = self.report(Version::Current, "history");
+            history.iter().filter(|run| run["outcome"] == "ok").count() >= runs
+        });
+    }
+
     /// Returns all starts, once the schedulers have had the time for one too many.
     fn final_starts(&self) -> Vec<Start> {
         std::thread::sleep(2 * STALL);
@@ -180,9 +190,10 @@ fn rolling_upgrade(sandbox: &Sandbox) {
     let other = Version::Current.spawn(sandbox, "cron --name NAME-other other");
     wait::until("the second crontab is refused", || other.stderr().contains("is refused in the crontab"));
 
+    job.wait_for_more_runs(1);
     stop([first]);
     let first = job.schedule(Version::Current, "");
-    job.wait_for_starts(job.starts().len() + 2);
+    job.wait_for_more_runs(2);
     stop([second]);
     let second = job.schedule(Version::Current, "");
     job.wait_for_starts(job.starts().len() + 2);
