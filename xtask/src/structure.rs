@@ -25,7 +25,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let names = libraries.iter().map(|package| package.name.replace('-', "_"));
     let stores: Vec<String> = names.filter(|name| name != "leasehold" && name != "leasehold_core").collect();
     let problems = [
-        imports::check(workspace, &files)?,
+        imports::check(workspace)?,
         features::check(workspace, &libraries)?,
         fuzz_lock::check(workspace, &files)?,
         layers::check(&files)?,

@@ -1,51 +1,51 @@
-//! Checks each crate's dependencies against the table in ARCHITECTURE.md.
+//! Checks each crate's dependencies against the list of those that it may have.
+
+use std::collections::BTreeMap;
 
 use cargo_metadata::DependencyKind;
+use serde::Deserialize;
 
 use crate::Result;
-use crate::sources::Files;
 use crate::workspace::Workspace;
 
-const PAGE: &str = "ARCHITECTURE.md";
-/// In the last column: any third-party crate is allowed.
-const ANY: &str = "what it needs";
+const LIST: &str = "xtask/allowed-dependencies.toml";
 
-pub(super) fn check(workspace: &Workspace, files: &Files) -> Result<Vec<String>> {
-    let rows = table(super::required(files, PAGE)?)?;
-    let unlisted = workspace.members().filter(|package| rows.iter().all(|[name, ..]| package.name != *name));
+/// What one crate may use. The list's first comment explains the fields.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+struct Allowed {
+    workspace: Vec<String>,
+    in_tests: Vec<String>,
+    third_party: Option<Vec<String>>,
+}
+
+pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
+    check_against(workspace, &std::fs::read_to_string(workspace.workspace_root.join(LIST))?)
+}
+
+fn check_against(workspace: &Workspace, list: &str) -> Result<Vec<String>> {
+    let list: BTreeMap<String, Allowed> = toml::from_str(list).map_err(|error| format!("{LIST}: {error}"))?;
+    let unlisted = workspace.members().filter(|package| !list.contains_key(package.name.as_str()));
     let mut problems: Vec<String> =
-        unlisted.map(|package| format!("{PAGE}: the import table has no row for {}", package.name)).collect();
-    for [name, ours, ours_for_tests, others] in rows {
+        unlisted.map(|package| format!("{LIST} has no entry for {}", package.name)).collect();
+    for (name, allowed) in &list {
         let Some(package) = workspace.member(name) else {
-            problems.push(format!("{PAGE}: the import table lists {name}, which does not exist"));
+            problems.push(format!("{LIST} lists {name}, which does not exist"));
             continue;
         };
         for dependency in &package.dependencies {
-            let is_in =
-                |cell: &str| cell.split(',').any(|name| name.trim_matches([' ', '`']) == dependency.name);
+            let is_in = |names: &Vec<String>| names.contains(&dependency.name);
             let for_tests = dependency.kind == DependencyKind::Development;
-            let allowed = match workspace.member(&dependency.name) {
-                Some(_) => is_in(ours) || (for_tests && is_in(ours_for_tests)),
-                None => for_tests || others == ANY || is_in(others),
+            let is_allowed = match workspace.member(&dependency.name) {
+                Some(_) => is_in(&allowed.workspace) || (for_tests && is_in(&allowed.in_tests)),
+                None => for_tests || allowed.third_party.as_ref().is_none_or(is_in),
             };
-            if !allowed {
-                problems
-                    .push(format!("{PAGE}: the import table does not let {name} use {}", dependency.name));
+            if !is_allowed {
+                problems.push(format!("{LIST} does not let {name} use {}", dependency.name));
             }
         }
     }
     Ok(problems)
-}
-
-/// Returns the rows of the table whose first column is headed `crate`.
-fn table(page: &str) -> Result<Vec<[&str; 4]>> {
-    let lines = page.lines().skip_while(|line| !line.starts_with("| crate |")).skip(2);
-    let rows = lines.take_while(|line| line.starts_with('|')).map(|line| {
-        let cells: Vec<&str> =
-            line.trim_matches('|').split('|').map(|cell| cell.trim_matches([' ', '`'])).collect();
-        cells.try_into().map_err(|_| format!("{PAGE}: expected four cells: {line}").into())
-    });
-    rows.collect()
 }
 
 #[cfg(test)]
@@ -53,12 +53,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reports_dependencies_that_the_table_does_not_allow() {
+    fn reports_dependencies_that_the_list_does_not_allow() {
         let workspace = Workspace::load(false).unwrap();
-        let page = "| crate | a | b | c |\n|---|---|---|---|\n| `gone` | nothing | nothing | nothing |\n\
-                    | `leasehold-sqlite` | nothing | `leasehold-core` | `tokio`, `rusqlite` |\n";
-        let problems = check(&workspace, &crate::sources::fixture(&[(PAGE, page)])).unwrap().join("\n");
-        for reported in ["no row for xtask", "lists gone", "use leasehold-core", "use async-trait"] {
+        let list = r#"
+            [gone]
+            [leasehold-sqlite]
+            in-tests = ["leasehold-core"]
+            third-party = ["tokio", "rusqlite"]
+        "#;
+        let problems = check_against(&workspace, list).unwrap().join("\n");
+        for reported in ["no entry for xtask", "lists gone", "use leasehold-core", "use async-trait"] {
             assert!(problems.contains(reported), "{reported}: {problems}");
         }
         assert!(!problems.contains("use rusqlite") && !problems.contains("use tokio\n"), "{problems}");
