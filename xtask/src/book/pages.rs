@@ -10,7 +10,7 @@ use super::{files_below, resolve};
 use crate::Result;
 
 /// The manual's pages outside `docs/`.
-const TOP_LEVEL: [&str; 2] = ["README.md", "SECURITY.md"];
+const TOP_LEVEL: [&str; 3] = ["CHANGELOG.md", "README.md", "SECURITY.md"];
 
 /// Each file's path in the copy, by its path in the repository.
 type Paths = BTreeMap<String, String>;

@@ -22,7 +22,6 @@ pub(super) fn build(packager: &Packager, target: Target) -> Result<PathBuf> {
     let name = format!("leasehold-{}-{}", packager.version, target.triple);
     let tree = Tree::new(packager, &dir.join(&name), Layout::Local, &program, target)?;
     tree.copy("LICENSE-APACHE", "share/doc/leasehold/LICENSE-APACHE")?;
-    tree.copy("CHANGELOG.md", "share/doc/leasehold/CHANGELOG.md")?;
     let package = packager.out.join(format!("{name}.tar.gz"));
     // Entries for directories would replace the owners, modes and symbolic links of those in /usr/local.
     let script = "find \"$2\" ! -type d | LC_ALL=C sort | tar --create --files-from=- --mtime=\"@$3\" --owner=0 --group=0 \

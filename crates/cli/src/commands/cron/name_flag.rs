@@ -11,7 +11,7 @@ const MAX_BYTES: usize = 64;
 pub(super) const NEEDED_TO_RUN: &str = "to run this file, leasehold cron needs --name APP; without that flag, an unnamed \
     line is shown with the name that 0.1.6 gave it";
 
-/// `docs/upgrading.md` has the same steps.
+/// `CHANGELOG.md` has the same steps.
 const MISSING_HINT: &str = "\
 leasehold cron --name APP FILE   with one APP on all hosts, and another for each other crontab
 If schedulers already run this file without a name, adding the flag host by host runs lines twice,

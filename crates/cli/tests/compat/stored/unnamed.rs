@@ -1,4 +1,4 @@
-//! A crontab that ran without `--name` gets one, by the steps in `docs/upgrading.md`. The dumps of 0.1.4 to 0.1.6 have it.
+//! A crontab that ran without `--name` gets one, by the steps in `CHANGELOG.md`. The dumps of 0.1.4 to 0.1.6 have it.
 
 use leasehold_testbed::wait;
 use serde_json::{Value, json};
