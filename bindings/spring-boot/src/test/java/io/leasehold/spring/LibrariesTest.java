@@ -113,10 +113,12 @@ class LibrariesTest extends WithContext {
             }
             for (String line : List.of("acquire_total{outcome=\"granted\",store=\"sqlite\"} 2.0",
                     "acquire_total{outcome=\"busy\",store=\"sqlite\"} 1.0", "hold_seconds_count{store=\"sqlite\"} 2",
-                    "acquire_wait_seconds_count{outcome=\"granted\",store=\"sqlite\"} 2")) {
+                    "acquire_wait_seconds_count{outcome=\"granted\",store=\"sqlite\"} 2",
+                    "store_request_seconds")) {
+                // The binder's thread publishes one metric after another.
                 Await.until(() -> registry.scrape().contains("leasehold_" + line));
             }
-            assertThat(registry.scrape()).contains("leasehold_store_request_seconds").doesNotContain("order");
+            assertThat(registry.scrape()).doesNotContain("order");
         });
     }
 
