@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn a_yielding_request_makes_less_than_half_as_many_attempts() {
-        let (yielding, urgent) = (attempts(YIELDING_BACKOFF), attempts(BACKOFF));
+        let yielding = attempts(YIELDING_BACKOFF);
+        let urgent = attempts(BACKOFF);
         assert!(2 * yielding < urgent, "{yielding} and {urgent}");
     }
 }
