@@ -22,8 +22,8 @@ use crate::subjects::{
     REDISSON_FENCED_CONTENDERS, RUEIDISLOCK, Subject,
 };
 
-const HOLD_MS: u64 = 5;
-const ROUND_TRIP: Duration = Duration::from_millis(1);
+pub(super) const HOLD_MS: u64 = 5;
+pub(super) const ROUND_TRIP: Duration = Duration::from_millis(1);
 
 pub(super) fn redis(budget: Budget) -> Rows {
     let server = super::redis::open().start()?;

@@ -1,11 +1,11 @@
 //! Measures how long a caller waits for a busy lock, when its holders work and the store is across a network.
 
 use std::slice;
-use std::time::Duration;
 
 use leasehold_harness::servers::redis::url;
 use tempfile::NamedTempFile;
 
+use super::handoff::{HOLD_MS, ROUND_TRIP};
 use super::{Rows, redis};
 use crate::delay::DelayProxy;
 use crate::protocol::RoundRequest;
@@ -14,8 +14,6 @@ use crate::runner::{Budget, Runner};
 use crate::subjects::contenders::{self, Language};
 
 const CONTENDERS: usize = 8;
-const HOLD_MS: u64 = 5;
-const ROUND_TRIP: Duration = Duration::from_millis(1);
 /// A second has only about 130 waits, too few for a 99th percentile.
 const ROUND_STRETCH: u64 = 4;
 
