@@ -19,7 +19,10 @@ impl World {
     pub(super) async fn begin_with_token(&self, spec: RunSpec, token: Token) -> Begun<Runner, ()> {
         let claimant = NoLease(Runner::of(&self.client, token, Duration::ZERO));
         let conditions = Conditions::new(self.client.clock().now(), MINUTE);
-        Requested::new(spec).begin(&self.client, &claimant, conditions).await
+        let begun = Requested::new(spec).begin(&self.client, &claimant, conditions).await;
+        // The start is written in the background, before this request. Other clients see it only then.
+        self.client.inspect("a").await.unwrap();
+        begun
     }
 }
 

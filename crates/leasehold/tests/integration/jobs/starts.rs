@@ -66,8 +66,6 @@ impl Stage {
         let Begun::Started(started, runner) = world.begin_with_token(spec, lease.token()).await else {
             panic!("the run was skipped");
         };
-        // The start is written in the background, before this request.
-        world.client.inspect("a").await.unwrap();
         Run { started, runner, lease }
     }
 
