@@ -62,10 +62,7 @@ pub(crate) async fn mark_and_release_ordinary(
     marker: &Marker,
     id: ClaimId,
 ) -> Result<(MarkerOutcome, bool)> {
-    mark_before(client, marker, move |tx, name| {
-        tx.update(name, Some(id), |queue, at, _| queue.release(at.boot, id, ReleaseMode::Open))
-    })
-    .await
+    mark_before(client, marker, move |tx, name| tx.release(name, id, ReleaseMode::Open)).await
 }
 
 /// Creates a marker, and makes a release of its lock in the same transaction.

@@ -4,7 +4,6 @@ use leasehold_core::{ClaimId, LockName, OnResult, Op, Owner, Release, ReleaseMod
 
 use crate::state::Client;
 use crate::state::db::WriteOptions;
-use crate::state::excerpt::Purpose;
 use crate::state::group_commit::Operation;
 use crate::state::transaction::Transaction;
 
@@ -18,11 +17,7 @@ pub(crate) async fn release(
     // A cooldown must survive a power cut. A plain release need not.
     let options =
         WriteOptions { durable: matches!(mode, ReleaseMode::Closed { .. }), ..WriteOptions::RELEASE };
-    let work = move |tx: &mut Transaction<'_>| {
-        tx.update_for(Purpose::Release(id), &request, Some(id), |excerpt, at, _| {
-            excerpt.queue.release(at.boot, id, mode.clone())
-        })
-    };
+    let work = move |tx: &mut Transaction<'_>| tx.release(&request, id, mode.clone());
     client
         .run_batched(
             Op::Release,

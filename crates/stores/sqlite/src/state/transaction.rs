@@ -61,6 +61,12 @@ impl Transaction<'_> {
         Ok(result)
     }
 
+    pub(crate) fn release(&mut self, name: &LockName, id: ClaimId, mode: ReleaseMode) -> Result<Release> {
+        self.update_for(Purpose::Release(id), name, Some(id), |excerpt, at, _| {
+            excerpt.queue.release(at.boot, id, mode)
+        })
+    }
+
     /// Releases a lease without reading or writing its tombstone.
     pub(crate) fn release_settled(&mut self, name: &LockName, id: ClaimId) -> Result<Release> {
         self.update_for(Purpose::Release(id), name, None, |excerpt, at, _| {

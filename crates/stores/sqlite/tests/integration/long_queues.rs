@@ -4,9 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use leasehold_conformance::direct::{end, granted, renewed, soon, waits};
+use leasehold_conformance::stages::marker;
 use leasehold_core::{
-    Claim, ClaimKind, Clock, Entry, LockDelay, LockMode, MemoryStore, QueuePolicy, Release, ReleaseMode,
-    Renewal, State, Store, Token,
+    Claim, ClaimKind, Clock, Entry, LockDelay, LockMode, Marker, MarkerKind, MarkerOutcome, MemoryStore,
+    QueuePolicy, Release, ReleaseMode, Renewal, State, Store, Token,
 };
 use leasehold_sqlite::SqliteStore;
 
@@ -69,6 +70,19 @@ async fn a_request_reads_few_of_many_waiters() {
     soon("the first waiter's turn", store.changed(&name("a"), &next)).await.unwrap();
     granted(&store, &line[1]).await;
     assert_eq!(end(&store, &line[80]).await, Release::Withdrawn);
+}
+
+#[tokio::test]
+async fn a_release_with_a_marker_reads_few_of_many_waiters() {
+    let home = tempfile::tempdir().unwrap();
+    let path = home.path().join("locks.db");
+    let store = open_at(&path, &Clock::frozen());
+    let line = line_up(&store, LockMode::EXCLUSIVE, 100).await;
+    make_unreadable(&path, "place BETWEEN 19 AND 99");
+
+    let done = Marker { name: name("a"), ..marker(MarkerKind::Once, "today") };
+    let marked = store.combined().unwrap().mark_and_release_ordinary(&done, line[0].id).await.unwrap();
+    assert_eq!(marked, Some((MarkerOutcome::Made, true)));
 }
 
 #[tokio::test]
