@@ -17,6 +17,7 @@ from support import TIMEOUT, Processes, until
 SIMULATION, REAL_SET_UP = (DIRECTORY.parent / "tutorial.md").read_text().split("\n## On real servers\n")
 CRONTAB_CHECK, CRONTAB_SET_UP = (DIRECTORY / "cron.md").read_text().split("\n## Connect each host to Redis\n")
 ANY_PORT = {"leasehold serve": "leasehold serve --listen 127.0.0.1:0"}
+LOCAL_DAYS = {"--once daily": "--once daily --tz local"}
 DONE = "[end of block]"
 
 
@@ -86,7 +87,7 @@ def run_as_administrator(port: int, sql: str) -> None:
 
 
 def test_three_hosts_on_one_machine(terminal: Terminal, chat_port: int) -> None:
-    for language, text in blocks(adapt(SIMULATION, ANY_PORT)):
+    for language, text in blocks(adapt(SIMULATION, ANY_PORT | LOCAL_DAYS)):
         if language == "sh":
             terminal.run(text.replace("7071", str(chat_port)))
         else:

@@ -79,13 +79,12 @@ fn crontab_line_runs_once(url: String) {
         .lines()
         .find_map(|line| line.strip_prefix("0 2 * * *  "))
         .unwrap();
-    // A zone in which the day does not end during the test.
+    // A zone in which the period does not end during the test.
     let hour = Clock::system().wall_micros() / 3_600_000_000 % 24;
-    let line =
-        line.replace("--tz local", if (2..22).contains(&hour) { "--tz UTC" } else { "--tz Etc/GMT-12" });
+    let zone = if (4..24).contains(&hour) { "UTC" } else { "Etc/GMT-12" };
     let host = Host::new(patient(&url));
     let line = line.replace("/opt/app/report.sh", "sh -c 'echo $LEASE_TOKEN >> runs'");
-    let line = format!("env LEASEHOLD_TIMEOUT=60s {line}");
+    let line = format!("env TZ={zone} LEASEHOLD_TIMEOUT=60s {line}");
     std::thread::scope(|scope| {
         (0..5).for_each(|_| drop(scope.spawn(|| assert_eq!(host.expect(&line, 0, &[]), ""))))
     });
