@@ -39,7 +39,8 @@ def test_scrape_is_valid_and_has_the_documented_metrics(serve, cli, processes, t
     scrape(server, 'crontab="shop"')
     text = scrape(server, 'job="report"')
     promtool("check", "metrics", stdin=text)
-    documented = set(re.findall(r"leasehold_\w+", PAGE.read_text() + RULES.read_text()))
+    about_the_server, _ = PAGE.read_text().split("\n## In Python and Node.js\n")
+    documented = set(re.findall(r"leasehold_\w+", about_the_server + RULES.read_text()))
     assert documented == set(re.findall(r"^# TYPE (\w+)", text, re.MULTILINE))
 
 
