@@ -54,9 +54,10 @@ pub(super) fn build(packager: &Packager) -> Result<PathBuf> {
     sh("gzip -9n usr/share/doc/leasehold/changelog*", &dir, &[])?;
 
     let architecture = output(Command::new("dpkg").arg("--print-architecture"))?;
-    // dpkg-shlibdeps needs a source control file, which is not part of the package.
+    // dpkg-shlibdeps needs a source control file, which is not part of the package. `-l` makes it find Debian's
+    // libgcc, and not that of a newer compiler, which belongs to no package.
     let depends = "mkdir debian; printf 'Source: leasehold\\n\\nPackage: leasehold\\nArchitecture: any\\n' > debian/control; \
-                 dpkg-shlibdeps -O usr/bin/leasehold; rm -r debian";
+                 dpkg-shlibdeps -O -l/lib/$(dpkg-architecture --query DEB_HOST_MULTIARCH) usr/bin/leasehold; rm -r debian";
     let depends = sh(depends, &dir, &[])?;
     let depends = depends.strip_prefix("shlibs:Depends=").ok_or("dpkg-shlibdeps printed no dependencies")?;
     let size = sh("du -ks usr | cut -f 1", &dir, &[])?;
