@@ -11,6 +11,8 @@ from relay import Relay
 from stores import on_stores, scheme, url_of
 from support import until
 
+JOB = {"once_key": "k", "retries": 0}
+
 
 @on_stores(without=["sqlite"])
 def test_an_unreachable_store_is_503_and_never_409_or_410(serve, store, name):
@@ -47,36 +49,66 @@ def test_an_unreachable_store_is_503_and_never_409_or_410(serve, store, name):
             until(lambda: renew(server, lease).status == 200)
 
 
-def post_during_stall(server, relay, first_stalled, name, **fields):
-    """Withholds the store's replies from number `first_stalled` on, for longer than the TTL.
+def post_during_stall(server, relay, when, name):
+    """Asks for a job. Once `when()` is true at a reply of the store, withholds the replies for longer than the TTL.
 
-    Returns `None` if the request needs fewer replies.
+    Returns `None` if no reply was withheld.
     """
-    replies = itertools.count(1)
-    relay.stall(lambda: next(replies) >= first_stalled)
-    timer = threading.Timer(1.2, relay.resume)
-    timer.start()
-    response = post(server, name, ttl="1s", **fields)
-    timer.cancel()
-    relay.resume()
-    return response if next(replies) > first_stalled else None
+    stalled = threading.Event()
+    response = None
+
+    def resume_later():
+        stalled.wait()
+        if response is None:
+            time.sleep(1.2)
+        relay.resume()
+
+    def is_withheld():
+        if when():
+            stalled.set()
+        return stalled.is_set()
+
+    relay.stall(is_withheld)
+    resumer = threading.Thread(target=resume_later, daemon=True)
+    resumer.start()
+    response = post(server, name, ttl="1s", **JOB)
+    was_stalled = stalled.is_set()
+    stalled.set()
+    resumer.join()
+    return response if was_stalled else None
 
 
-def test_a_job_whose_lease_ends_before_the_response_is_503_and_keeps_its_attempt(serve, name):
-    job = {"once_key": "k", "retries": 0}
-    details = set()
+def test_a_job_keeps_its_attempt_whichever_reply_is_late(serve, name):
     with Relay(url_of("redis")) as relay:
         server = serve(store=relay.url)
         acquire(server, name)
         for number in itertools.count(1):
-            response = post_during_stall(server, relay, number, f"{name}:{number}", **job)
+            is_stalled = itertools.chain([False] * (number - 1), itertools.repeat(True))
+            response = post_during_stall(server, relay, is_stalled.__next__, f"{name}:{number}")
             if response is None:
                 break
             if response.status != 201:
-                body = problem(response, 503)
-                details.add((body["code"], body["detail"]))
-                assert acquire(server, f"{name}:{number}", wait="1m", **job)["attempt"] == 1
-    assert ("LH0429", "the store is too slow: the lease ended before it could be returned") in details
+                problem(response, 503)
+                assert acquire(server, f"{name}:{number}", wait="1m", **JOB)["attempt"] == 1
+    assert number > 1
+
+
+def test_a_job_whose_lease_ends_before_the_response_is_503_and_keeps_its_attempt(serve, name):
+    start_sent = threading.Event()
+
+    def note_start(request):
+        if b'{"run":' in request:
+            start_sent.set()
+        return 0
+
+    with Relay(url_of("redis")) as relay:
+        server = serve(store=relay.url)
+        # Loads the scripts, so that storing the start takes one request.
+        acquire(server, f"{name}:first", **JOB)
+        relay.delay_of = note_start
+        body = problem(post_during_stall(server, relay, start_sent.is_set, name), 503, "LH0429")
+        assert body["detail"] == "the store is too slow: the lease ended before it could be returned"
+        assert acquire(server, name, wait="1m", **JOB)["attempt"] == 1
 
 
 @pytest.mark.full
