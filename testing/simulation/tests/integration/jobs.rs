@@ -142,6 +142,11 @@ fn a_restart_during_a_cooldown_misses_no_firing() {
 }
 
 #[test]
+fn a_stopped_run_that_waits_for_its_cooldown_has_not_failed() {
+    replay_alerts("stop-before-cooldown", &["report Stopped", "report Succeeded", "SentFailed: 0"]);
+}
+
+#[test]
 fn a_run_that_dies_after_waiting_for_the_one_before_it_is_reported() {
     replay_alerts("death-after-waiting", &["02:05:00Z: report Killed", "sends Failed for report"]);
 }

@@ -1,7 +1,7 @@
 //! Chooses the failure that a job shows, and finds until when its retry may start.
 
 use super::basis::Basis;
-use crate::history::{EndedRun, micros};
+use crate::history::{EndedRun, RecordText, micros};
 use crate::jobs::decide::limits::START_ALLOWANCE;
 use crate::jobs::decide::skew::Skew;
 use crate::jobs::facts::entry::notes::WAIT_NOTE_INTERVAL;
@@ -57,8 +57,10 @@ fn retry_deadline(job: &Basis<'_>, failed: &EndedRun, sibling: Option<&str>) -> 
     }
     let allowed_after = |time: u64| time.saturating_add(micros(START_ALLOWANCE));
     let mut waits_until = entry.waited.map_or(0, |ago| job.time_of(ago) + micros(WAIT_NOTE_INTERVAL));
-    // An attempt without a delay follows a stop or a loss. The start of the next firing judges that one.
-    let has_delay = within > START_ALLOWANCE && failed.reason.as_deref() != Some(EndedRun::VANISHED);
+    // An attempt without a delay follows a stop or a loss, though it may wait for a cooldown. The start of the next firing
+    // judges that one.
+    let was_interrupted = matches!(failed.reason.as_deref(), Some(EndedRun::VANISHED | RecordText::STOPPED));
+    let has_delay = within > START_ALLOWANCE && !was_interrupted;
     let skew = Skew::of_start(entry, job.at);
     if has_delay
         && sibling.is_none()

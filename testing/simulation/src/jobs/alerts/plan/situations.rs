@@ -33,6 +33,7 @@ impl Plan {
             "loss-and-takeover" => loss_and_takeover(),
             "restart-in-cooldown" => restart_in_cooldown(),
             "deployment-in-uneven-cooldown" => deployment_in_uneven_cooldown(),
+            "stop-before-cooldown" => stop_before_cooldown(),
             "death-after-waiting" => death_after_waiting(),
             "withdrawn-canary" => withdrawn_canary(),
             "death-with-long-ttl" => death_with_long_ttl(),
@@ -163,6 +164,12 @@ fn deployment_in_uneven_cooldown() -> Plan {
     let plan = Plan::written(line, Incident::Deployment, 2, 2000);
     let plan = plan.stop(1298, 0, CLEANLY).start(1309, 0, 0).stop(1320, 1, CLEANLY).start(1331, 1, 0);
     Plan { program: Program::BlockingLibrary, ..plan }
+}
+
+/// A restart stops the first firing's run, whose cooldown lasts until the second firing has superseded it.
+fn stop_before_cooldown() -> Plan {
+    let line = Line { at_least: 3 * MINUTE, work: 4 * SECOND, overdue: 0, ..UNEVEN };
+    Plan::written(line, Incident::ShortRestart, 1, 2000).stop(1202, 0, CLEANLY).start(1248, 0, 0)
 }
 
 /// The run for 300 starts at 450, and is killed after the next firing has come.

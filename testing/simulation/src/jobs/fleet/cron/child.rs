@@ -185,7 +185,12 @@ impl Child {
                 if result.is_ok() { WorkResult::Succeeded } else { WorkResult::Failed }
             }
         };
-        RunEnd { lease: lease.check().map(drop), ..RunEnd::new(work, client.clock().now().since(began)) }
+        let mut end = RunEnd::new(work, client.clock().now().since(began));
+        end.lease = lease.check().map(drop);
+        if work == WorkResult::Stopped && firing.is_some() {
+            end.details.error = Some(RecordText::STOPPED.to_owned());
+        }
+        end
     }
 
     fn read_firing(&self, json: &str) -> Option<(Firing, RunSpec)> {
