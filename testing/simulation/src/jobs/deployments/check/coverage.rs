@@ -2,7 +2,7 @@
 
 use super::firings::{Firing, GRACE};
 use super::job::Job;
-use super::retirements::{has_limit, is_shared, may_be_retired, must_be_missed, must_be_retired};
+use super::retirements::{has_limit, is_kept_by_other, may_be_retired, must_be_missed, must_be_retired};
 use crate::jobs::calendar::MINUTE;
 use crate::jobs::deployments::plan::{Method, Plan};
 use crate::jobs::fleet::crontab::is_generated;
@@ -61,7 +61,7 @@ pub(super) fn count_retirements(job: &Job<'_>, tally: &mut Tally) {
         tally.add_if(Event::NamedLineRetired, !is_commented_out && !is_generated(job.name));
     }
     tally.add_if(Event::CanaryLost, plan.canary.is_some() && times().any(|at| must_be_missed(job, at)));
-    tally.add_if(Event::SharedNameKept, is_shared(job) && is_commented_out);
+    tally.add_if(Event::SharedNameKept, is_kept_by_other(job) && is_commented_out);
     let is_guarded = |at| job.is_absent_at(at, |_| true) && !may_be_retired(job, at);
     tally
         .add_if(Event::RemovedLineGuarded, has_limit(job) && !job.runs.is_empty() && times().any(is_guarded));

@@ -2,7 +2,7 @@
 
 use super::firings::{Firing, GRACE};
 use super::job::{HEARTBEAT, Job, MOMENT};
-use super::retirements::{is_retired_by_all, may_be_retired, must_be_missed, must_be_retired};
+use super::retirements::{awaits_name, is_retired_by_all, may_be_retired, must_be_missed, must_be_retired};
 use crate::jobs::calendar::SECOND;
 use crate::jobs::fleet::crontab::is_generated;
 use crate::jobs::fleet::journal::{Ending, Health, Listing, Load, Run};
@@ -40,22 +40,29 @@ pub(super) fn check(job: &Job<'_>, listing: &Listing) -> Result<(), &'static str
         return Ok(());
     }
     if job.is_scheduled_at(at) {
-        if health == Health::Missed && has_returned_too_late(job, at) {
-            return Ok(());
-        }
-        // The checks of the firings decide whether such work had to be resumed.
-        let has_failed = |run: &&Run| run.to + GRACE < at || is_superseded_after_kill(job, run, at);
-        let is_last_of_firing =
-            |run: &&Run| !undone.iter().any(|later| later.firing == run.firing && later.from > run.from);
-        let is_true =
-            health == Health::Failed && undone.iter().any(|run| is_last_of_firing(run) && has_failed(run));
+        let is_true = match health {
+            Health::Missed => has_returned_too_late(job, at),
+            _ => has_failed_by(job, at),
+        };
         return if is_true { Ok(()) } else { Err("it has an alert, although no work is missing") };
     }
-    if is_retired_by_all(job) && may_be_retired(job, at) {
+    // A failure from before the removal stands until the retirement.
+    let removed_at = job.loads.iter().map(|(load, _)| load.to).filter(|to| *to <= at).max().unwrap_or(at);
+    let had_failed = health == Health::Failed && has_failed_by(job, removed_at);
+    if is_retired_by_all(job) && may_be_retired(job, at) && !had_failed {
         Err("it counts as missed or failed after its removal")
     } else {
         Ok(())
     }
+}
+
+/// Returns whether a firing was left undone. The checks of the firings decide whether it had to be resumed.
+fn has_failed_by(job: &Job<'_>, at: i64) -> bool {
+    let undone = undone_runs(job, at);
+    undone.iter().any(|run| {
+        let is_resumed = undone.iter().any(|later| later.firing == run.firing && later.from > run.from);
+        !is_resumed && (run.to + GRACE < at || is_superseded_after_kill(job, run, at))
+    })
 }
 
 fn must_be_listed(job: &Job<'_>, at: i64) -> bool {
@@ -69,6 +76,7 @@ fn must_be_listed(job: &Job<'_>, at: i64) -> bool {
             .iter()
             .filter(|it| it.process == first.process && it.from >= first.from && it.from <= at);
         first.from + RELISTING < at
+            && !awaits_name(job, first, at)
             && at <= job.journal.up_until(first.process)
             && since.all(|load| job.line(load.version).is_some())
     })
@@ -120,9 +128,11 @@ fn was_unattended(job: &Job<'_>, at: i64) -> bool {
     })
 }
 
-/// Returns whether a load has scheduled or retired the job by `time`. A written name is retired only in the second round.
+/// Returns whether a load has scheduled or retired the job by `time`. A written name is retired only in the second round, and so
+/// is a line that another scheduler still had in the first.
 fn has_acted_by(job: &Job<'_>, load: &Load, time: i64) -> bool {
+    let was_in_use = job.loads.iter().any(|(old, _)| old.from <= load.from && load.from < old.to);
     job.line(load.version).is_some()
-        || is_generated(job.name)
+        || (is_generated(job.name) && !was_in_use)
         || load.from + HEARTBEAT < job.journal.up_until(load.process).min(time)
 }

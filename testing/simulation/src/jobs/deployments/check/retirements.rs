@@ -13,14 +13,29 @@ pub(super) fn has_limit(job: &Job<'_>) -> bool {
     job.loads.iter().any(|(_, line)| line.overdue > 0)
 }
 
-pub(super) fn is_shared(job: &Job<'_>) -> bool {
+/// Returns whether the job belongs to the other crontab from the start. Both start together, so either may get its name.
+pub(super) fn is_kept_by_other(job: &Job<'_>) -> bool {
+    let takeover = format!("{} now belongs to this crontab", job.name);
     job.plan.other_crontab.is_some_and(|version| job.line(version).is_some())
+        && !job.journal.logs.iter().any(|message| message.text.starts_with(&takeover))
+}
+
+/// Returns whether this load is of the other crontab, which waits for the job's name and need not have noticed its retirement.
+pub(super) fn awaits_name(job: &Job<'_>, load: &Load, at: i64) -> bool {
+    job.plan.other_crontab == Some(load.version)
+        && !is_kept_by_other(job)
+        && logged_retirements(job).first().is_some_and(|message| at < message.at + HEARTBEAT + MOMENT)
+}
+
+fn logged_retirements<'a>(job: &Job<'a>) -> Vec<&'a Log> {
+    let prefix = format!("retired {}, because ", job.name);
+    job.journal.logs.iter().filter(|message| message.text.starts_with(&prefix)).collect()
 }
 
 /// Returns whether the scheduler of a load retires the job, once no other version has it.
 fn retires(job: &Job<'_>, load: &Load) -> bool {
     let plan = job.plan;
-    if job.line(load.version).is_some() || is_shared(job) || plan.other_crontab == Some(load.version) {
+    if job.line(load.version).is_some() || is_kept_by_other(job) || plan.other_crontab == Some(load.version) {
         return false;
     }
     plan.is_commented_out(load.version, job.name)
@@ -84,9 +99,7 @@ pub(super) fn must_be_missed(job: &Job<'_>, at: i64) -> bool {
 
 /// Checks that the schedulers have logged each retirement once and with its reason, and no other.
 pub(super) fn check_log(job: &Job<'_>) -> Result<(), &'static str> {
-    let prefix = format!("retired {}, because ", job.name);
-    let logged: Vec<_> =
-        job.journal.logs.iter().filter(|message| message.text.starts_with(&prefix)).collect();
+    let logged = logged_retirements(job);
     for message in &logged {
         check_message(job, message)?;
     }
@@ -117,7 +130,9 @@ pub(super) fn check_log(job: &Job<'_>) -> Result<(), &'static str> {
 fn check_message(job: &Job<'_>, Log { process, at, text }: &Log) -> Result<(), &'static str> {
     let load = job.journal.loads.iter().rfind(|load| load.process == *process && load.from <= *at);
     let is_commented_out = load.is_some_and(|load| job.plan.is_commented_out(load.version, job.name));
-    if !may_be_retired(job, *at) || job.loads.iter().any(|(load, _)| load.covers(at - MOMENT, *at)) {
+    let is_scheduled =
+        job.loads.iter().any(|(load, _)| load.covers(at - MOMENT, *at) && !awaits_name(job, load, *at));
+    if !may_be_retired(job, *at) || is_scheduled {
         Err("it was retired, although it had to stay")
     } else if is_commented_out != text.ends_with("is commented out") {
         Err("its retirement has the wrong reason")

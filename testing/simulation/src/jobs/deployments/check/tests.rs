@@ -236,6 +236,31 @@ fn a_removed_name_must_leave_the_list_quietly() {
 }
 
 #[test]
+fn a_failure_from_before_the_removal_stands() {
+    let removed_at = |time| Case::of(&[OLD]).run(0, Stopped).restart(time, time, &[]);
+    removed_at(100).listed(101, Some(Health::Failed)).assert_passes();
+    removed_at(100).listed(101, Some(Health::Missed)).assert_breaks("after its removal");
+    removed_at(55).listed(62, Some(Health::Failed)).assert_breaks("after its removal");
+}
+
+#[test]
+fn a_name_passes_to_another_crontab_within_a_heartbeat() {
+    let named = Line { form: Form::Named, ..OLD };
+    let removed = |is_moved: bool| {
+        let mut case = Case::of(&[named]).load(1, START, &[named]).run(0, Succeeded).reload(10, &[]);
+        case.plan.other_crontab = Some(0);
+        if is_moved {
+            let text = format!("{} now belongs to this crontab, so its line runs", case.job);
+            case.journal.logs.push(Log { process: 0, at: at(29), text });
+        }
+        case.retired(21, "it is gone")
+    };
+    removed(true).listed(25, None).assert_passes();
+    removed(true).listed(35, None).assert_breaks("is missing");
+    removed(false).assert_breaks("had to stay");
+}
+
+#[test]
 fn a_scheduled_job_must_stay_listed_without_an_alert() {
     let done = || Case::of(&[OLD]).run(0, Succeeded);
     done().load(1, 10, &[]).listed(30, Some(Health::Fine)).assert_passes();

@@ -22,7 +22,7 @@ fn check_outcome(work: &Work<'_>, call: Call<'_>) -> Result<(), String> {
     let wait = work.line.wait_on(call.firing.host);
     let last = work.last_run(call).map(|run| run.ending);
     match outcome {
-        Outcome::Done if !is_done(work, *ended_at) => {
+        Outcome::Done if !is_done(work, *ended_at) && !is_overtaken(work, call) => {
             Err("a period was skipped as done, but had not run".to_owned())
         }
         Outcome::Held if !may_be_held(work, call) => {
@@ -62,6 +62,19 @@ fn is_done(work: &Work<'_>, time: i64) -> bool {
     let may_have_marked =
         |call: &Call<'_>| call.process.claimed_at.is_some() && work.was_ever_disturbed(*call);
     !work.runs.is_empty() || work.calls.iter().any(may_have_marked)
+}
+
+/// Returns whether a host in another zone has done a later date. A job does not go back from that.
+fn is_overtaken(work: &Work<'_>, call: Call<'_>) -> bool {
+    let Work { plan, journal, .. } = work;
+    journal.runs.iter().any(|run| {
+        let firing = &plan.firings[run.process];
+        run.ending == Ending::Succeeded
+            && run.to <= call.process.ended_at
+            && firing.line == call.firing.line
+            && plan.hosts[firing.host].zone != plan.hosts[call.firing.host].zone
+            && plan.period_at(firing, journal.processes[run.process].wall).id > call.period.id
+    })
 }
 
 /// Returns whether another process may have had a lease during the call.
