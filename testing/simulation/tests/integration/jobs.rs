@@ -83,6 +83,16 @@ fn a_killed_firing_stays_failed_while_a_later_one_is_stopped() {
     );
 }
 
+#[test]
+fn a_line_that_returns_does_not_repeat_a_firing_from_before_its_edit() {
+    replay_deployment("return-after-edit", &["task0 Succeeded", "logs: retired task0", "Start: 1,"]);
+}
+
+#[test]
+fn an_edit_after_a_pause_does_not_miss_a_firing_that_was_skipped() {
+    replay_deployment("edit-after-pause", &["a pause of task0 ends", "reloads with version 1"]);
+}
+
 /// Runs one scenario of each incident. The part `alert-simulation` runs 500.
 #[test]
 #[cfg_attr(xtask, heavy)]
@@ -164,6 +174,12 @@ fn a_death_is_reported_although_its_lease_outlasts_the_period() {
 #[test]
 fn a_death_is_reported_although_an_outage_follows() {
     replay_alerts("death-before-outage", &["report Killed", "an outage ends", "sends Failed for report"]);
+}
+
+#[test]
+fn a_death_is_reported_although_an_outage_excuses_the_next_failure() {
+    let args = ["--alerts", "--situation", "death-before-lost-retry", "--replay", "2"];
+    replay(&args, &["report Killed", "report Failed", "sends Failed for report"]);
 }
 
 #[test]

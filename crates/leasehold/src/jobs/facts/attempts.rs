@@ -73,6 +73,14 @@ pub(crate) struct SkippedFiring {
     pub(crate) after_end: bool,
 }
 
+impl SkippedFiring {
+    /// Returns whether it is the firing that the slot was computed for.
+    pub(super) fn is_for(&self, slot: &PeriodSlot) -> bool {
+        (self.work.at_ms == slot.work().at_ms || slot.is_one_firing())
+            && slot.relation_to(&self.work) == Relation::Same
+    }
+}
+
 fn versioned(name: LockName, key: String, by: String, text: &impl Serialize, lasting: Duration) -> Marker {
     let mut text = serde_json::json!(text);
     text["v"] = 1.into();
@@ -125,16 +133,10 @@ impl<'a> Series<'a> {
         markers::list(self.client, MarkerKind::Once, &self.name).await
     }
 
-    /// Returns the attempts at every slot, and the skips of the firing that the slot was computed for.
+    /// Returns the attempts at every slot, and the skips of every firing.
     pub(crate) async fn read(&self) -> Result<(Vec<StoredAttempt>, Vec<SkippedFiring>)> {
         let markers = self.markers().await?;
-        let at_ms = self.slot.work().at_ms;
-        let is_this_firing = |skip: &SkippedFiring| {
-            (skip.work.at_ms == at_ms || self.slot.is_one_firing())
-                && self.slot.relation_to(&skip.work) == Relation::Same
-        };
-        let skips = markers.iter().filter_map(|marker| serde_json::from_str(&marker.text).ok());
-        let skips = skips.filter(is_this_firing).collect();
+        let skips = markers.iter().filter_map(|marker| serde_json::from_str(&marker.text).ok()).collect();
         Ok((markers.into_iter().filter_map(|marker| StoredAttempt::of(marker, self.slot)).collect(), skips))
     }
 

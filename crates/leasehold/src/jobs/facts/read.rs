@@ -125,8 +125,12 @@ impl Facts {
         let mut others = attempts.iter().map(|it| &it.text.work).chain(running.iter().map(|it| &it.work));
         let was_scheduled = match in_force {
             InForce::Own | InForce::InOtherZone { .. } => true,
-            // Its run would have a marker of another period, which this slot may not recognise.
-            InForce::Earlier => others.clone().all(|work| work.at_ms < slot.work().at_ms),
+            // Its run would have a marker of another period, which this slot may not recognise. Its skip may have expired.
+            InForce::Earlier => {
+                let at_ms = slot.work().at_ms;
+                others.clone().all(|work| work.at_ms < at_ms)
+                    && skips.iter().all(|skip| skip.work.at_ms <= at_ms || skip.is_for(slot))
+            }
             InForce::None => false,
         };
         let is_edited_firing = |run: &RunningWork| {
@@ -143,7 +147,7 @@ impl Facts {
             newest_run: running.iter().map(|run| run.token).max().unwrap_or(0),
             holders_work,
             attempts,
-            skips,
+            skips: skips.into_iter().filter(|skip| skip.is_for(slot)).collect(),
             was_scheduled,
             is_due_in_former_zone: matches!(in_force, InForce::InOtherZone { at } if at >= now),
             has_started_before_edit: scope.firing.is_some() && running.iter().any(is_edited_firing),

@@ -100,7 +100,14 @@ impl<'a> Schedules<'a> {
     /// Returns which schedule had the firing at this wall-clock time.
     pub(crate) fn in_force_at(&self, at: u64, own: &OwnSchedules) -> InForce {
         let ago = Duration::from_micros(self.client.clock().wall_micros().saturating_sub(at));
-        let is_replaced_later = |end: &Marker| end.text == EndReason::Replaced.text() && end.age <= ago;
+        // A job that returns is new, and the store may have forgotten the runs of its earlier schedules.
+        let removed_ago =
+            self.ends.iter().find(|end| end.text == EndReason::Removed.text()).map(|end| end.age);
+        let is_replaced_later = |end: &Marker| {
+            end.text == EndReason::Replaced.text()
+                && end.age <= ago
+                && removed_ago.is_none_or(|removed| end.age < removed)
+        };
         let mut found = InForce::None;
         for start in &self.starts {
             if start.age <= ago || !self.end_of(&start.key).is_none_or(is_replaced_later) {

@@ -158,8 +158,10 @@ impl Comparison<'_> {
         let Self { job, old, .. } = *self;
         let Some(firing) = job.last_failed_firing() else { return false };
         let is_held_back = firing.in_a_row.is_some_and(|count| count < self.threshold);
-        // An outage may explain a retry that has not started, but not a run that has left no result.
-        let is_excused = firing.has_lost_retry && self.store.may_explain_time(firing.at);
+        // An outage may explain a retry that has not started, but not a run that has left no result, nor the firings before.
+        let is_excused = firing.has_lost_retry
+            && self.store.may_explain_time(firing.at)
+            && firing.in_a_row.is_none_or(|count| count <= self.threshold);
         if is_held_back || is_excused || job.at.saturating_sub(firing.at) >= micros(MAX_FAILURE_AGE) {
             return false;
         }

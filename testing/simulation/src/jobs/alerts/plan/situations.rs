@@ -38,6 +38,7 @@ impl Plan {
             "withdrawn-canary" => withdrawn_canary(),
             "death-with-long-ttl" => death_with_long_ttl(),
             "death-before-outage" => death_before_outage(),
+            "death-before-lost-retry" => death_before_lost_retry(),
             "death-of-newer-sibling" => death_beside_sibling(Victim::Newest),
             "death-of-older-sibling" => death_beside_sibling(Victim::Oldest),
             "shared-name" => shared_name(),
@@ -195,6 +196,15 @@ fn death_before_outage() -> Plan {
     let plan = Plan::written(line, Incident::DeadFleet, 1, 900).stop(-10, 0, CLEANLY).start(30, 0, 0);
     let outage = Step::Outage { length: 10 * SECOND, hangs: false };
     plan.stop(45, 0, Stop::Kill).step(110, outage).start(121, 0, 0)
+}
+
+/// The run for 30 dies just before an outage. The next firing fails, the one after it supersedes the retry, and succeeds.
+fn death_before_lost_retry() -> Plan {
+    let line = Line::plain(SUBJECT, Schedule::Seconds(30));
+    let line = Line { work: 4 * SECOND, ttl: 15 * SECOND, retries: 3, retry_delay: 5 * SECOND, ..line };
+    let plan = Plan::written(line, Incident::HostDeath, 2, 900).troubled(Trouble::Fails, 30, 60);
+    let outage = Step::Outage { length: 40 * SECOND, hangs: false };
+    plan.step(31, Step::KillRunner(Victim::Newest)).step(32, outage)
 }
 
 /// Host 0 has run the firing at 0 alone. The clock of host 1 is ahead, so it gets the next one.

@@ -37,6 +37,8 @@ impl Plan {
             "reads-at-stop" => Some(reads_at_stop(base)),
             "stop-after-reload" => Some(stop_after_reload(base)),
             "stop-after-killed-firing" => Some(stop_after_killed_firing(base)),
+            "return-after-edit" => Some(return_after_edit(base)),
+            "edit-after-pause" => Some(edit_after_pause(base)),
             _ => None,
         }
     }
@@ -72,6 +74,30 @@ fn stop_after_killed_firing(base: Plan) -> Plan {
         rollouts,
         pause: Some(Pause { job: line.job(), time: FIRING + SECOND..FIRING + 3 * MINUTE }),
         single_reads: vec![FIRING + 270 * SECOND],
+        ..base
+    }
+}
+
+/// A firing runs under a frequent schedule, which is edited. The line then retires, and returns once that marker has expired.
+fn return_after_edit(base: Plan) -> Plan {
+    let line = Line { work: SECOND, ..SELDOM };
+    let rollouts = vec![
+        rollout(FIRING + 10 * SECOND, 1, Method::Reload),
+        rollout(FIRING + 40 * SECOND, 2, Method::Reload),
+        rollout(FIRING + 5 * MINUTE, 1, Method::StopThenStart),
+    ];
+    let frequent = Line { schedule: Schedule::Every(1), ..line };
+    let versions = vec![vec![frequent], vec![line], vec![Line::plain("task1", Schedule::Every(30))]];
+    Plan { versions, rollouts, catch_up: HOUR, ..base }
+}
+
+/// A pause skips three firings of a frequent schedule. After it, an edit leaves only the first of them.
+fn edit_after_pause(base: Plan) -> Plan {
+    Plan {
+        versions: vec![vec![Line { schedule: Schedule::Every(1), ..SELDOM }], vec![SELDOM]],
+        rollouts: vec![rollout(FIRING + 150 * SECOND, 1, Method::Reload)],
+        pause: Some(Pause { job: SELDOM.job(), time: FIRING - 10 * SECOND..FIRING + 135 * SECOND }),
+        single_reads: vec![FIRING + 170 * SECOND],
         ..base
     }
 }
