@@ -5,7 +5,7 @@ use std::error::Error;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use futures_util::future::{join, join_all, try_join};
+use futures_util::future::{join, join_all, try_join3};
 use leasehold::history::RecordText;
 use leasehold::jobs;
 use leasehold::{JobRun, Ledger as _, LockName, RecordId, Token};
@@ -250,15 +250,19 @@ impl Director {
         }
         let began = stage.now();
         stage.journal().triggers.push(began);
-        let (one, other) = try_join(ask(again || is_done), ask(again || is_done)).await?;
+        // A request may learn of its answer only after the run, so the kill does not wait for that.
+        let kill = async {
+            if kills {
+                let run = stage.run_where(|run| run.from >= began).await;
+                stage.sleep_until(run.from + SECOND).await;
+                self.stop(run.process, Stop::Kill);
+            }
+            Ok(())
+        };
+        let (one, other, ()) = try_join3(ask(again || is_done), ask(again || is_done), kill).await?;
         let one = one.map_err(|refusal| refusal.to_string())?;
         if other.map_err(|refusal| refusal.to_string())?.id != one.id {
             return Err("two equal requests are not one".into());
-        }
-        if kills {
-            let run = stage.run_where(|run| run.from >= began).await;
-            stage.sleep_until(run.from + SECOND).await;
-            self.stop(run.process, Stop::Kill);
         }
         let result =
             one.wait(&self.operator.client, &name, duration(LIST_AT - TRIGGER_AT - MAX_SKEW)).await?;

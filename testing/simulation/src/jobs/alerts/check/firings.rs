@@ -87,6 +87,8 @@ impl Firing<'_> {
         } else if time < job.added_at() + job.margin {
             // An edit that makes a new job may lose a firing, because the old name may have done its work.
             if has_downtime { Some(tolerated) } else { None }
+        } else if !self.is_superseded(&wait) && self.is_superseded_after_stop() {
+            Some(tolerated)
         } else if !self.is_superseded(&wait) {
             tally.add(Event::FiringMissed);
             Some(problem)
@@ -237,7 +239,8 @@ impl Firing<'_> {
             return Some(problem);
         }
         // A deployment stops the runs of a healthy job, but does not kill them. Work is lost only if nothing takes their place.
-        let in_time = run.to..=wait.until + PROMPT + job.margin;
+        let fails_at = run.to.max(run.from + job.line.at_least) + TAKEOVER;
+        let in_time = run.to..=fails_at.min(wait.until + PROMPT + job.margin);
         let is_replaced = job.runs.iter().any(|later| in_time.contains(&later.from));
         let is_harmless = is_dropped || is_replaced || wait.obstacles.contains(&Obstacle::Pause);
         // A stop that the store has not learnt of looks like a death.
@@ -270,6 +273,15 @@ impl Firing<'_> {
         !wait.obstacles.is_empty() && wait.until + self.job.margin >= self.next
     }
 
+    /// Returns whether it has waited for a run that was stopped, and the next firing comes before that counts as failed.
+    fn is_superseded_after_stop(&self) -> bool {
+        self.job.runs.iter().any(|run| {
+            run.ending == Ending::Stopped
+                && (run.from..run.to).contains(&self.time)
+                && self.next <= run.to + TAKEOVER + self.job.margin
+        })
+    }
+
     /// Returns whether its job was being retired when an attempt could have started at this time.
     fn is_dropped_by(&self, time: i64) -> bool {
         time + PROMPT + self.job.margin >= self.job.retired_at
@@ -299,6 +311,11 @@ impl Firing<'_> {
         for run in job.runs.iter().filter(is_in_the_way) {
             if job.may_have_kept_lease(run) {
                 obstacles.push((Obstacle::Run, run.to..run.to + 2 * job.line.ttl));
+            }
+            // Blocking work that goes on after its time limit leaves its lease to expire.
+            let ended = job.end_of(run);
+            if ended < run.to {
+                obstacles.push((Obstacle::Run, ended..run.to.min(ended + job.line.ttl)));
             }
             if run.firing < self.time {
                 obstacles.push((Obstacle::Run, run.from..run.to));

@@ -53,7 +53,9 @@ impl<'a> Job<'a> {
     /// Returns whether the line of the `old` load has ended, and some scheduler must have noticed that by `time`.
     fn is_replaced_by(&self, time: i64, old: &Load) -> bool {
         let loads = &self.journal.loads;
-        let mut later = loads.iter().filter(|load| load.from > old.from);
+        // The store may learn of two schedulers' loads in either order, if those come together.
+        let margin = |load: &Load| if load.process == old.process { 0 } else { MOMENT };
+        let mut later = loads.iter().filter(|load| load.from > old.from + margin(load));
         let gone_at = self.signed_off_at(old);
         self.is_withdrawn_by(time, old)
             || later.any(|load| {
