@@ -93,6 +93,12 @@ fn an_edit_after_a_pause_does_not_miss_a_firing_that_was_skipped() {
     replay_deployment("edit-after-pause", &["a pause of task0 ends", "reloads with version 1"]);
 }
 
+#[test]
+fn a_run_that_starts_as_its_line_retires_does_not_list_it_again() {
+    let words = ["07:00:00.099Z process 0 starts", "07:00:00.109Z process 0 logs: retired app:task0-0"];
+    replay(&["--operators", "--replay", "50816"], &words);
+}
+
 /// Runs one scenario of each incident. The part `alert-simulation` runs 500.
 #[test]
 #[cfg_attr(xtask, heavy)]
@@ -105,6 +111,11 @@ fn alerts_keep_their_rules() {
 #[test]
 fn a_job_whose_retries_are_overtaken_by_its_next_firing_is_reported() {
     replay_alerts("overtaken-retries", &["report TimedOut", "sends Failed for report"]);
+}
+
+#[test]
+fn a_failure_is_reported_although_its_attempt_has_expired_by_the_next_start() {
+    replay_alerts("lease-outlasts-attempt", &["report TimedOut", "sends Failed for report"]);
 }
 
 #[test]

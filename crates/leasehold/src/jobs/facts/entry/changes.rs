@@ -148,8 +148,10 @@ impl Entry {
         now: u64,
     ) -> Vec<Dated> {
         let run = EndedRun::of(text, Duration::ZERO);
-        let is_retired =
-            self.definition.is_none() && self.retired.is_some_and(|retired| retired < run.started_ago());
+        // A scheduler's run lists its start a moment before its work begins, and the retirement may come in between.
+        let lead = if writer.state.role.has_scheduler() { AGE_TOLERANCE } else { Duration::ZERO };
+        let is_retired = self.definition.is_none()
+            && self.retired.is_some_and(|retired| retired < run.started_ago() + lead);
         if is_retired || writer.state.is_for_earlier_firing {
             return Vec::new();
         }

@@ -9,7 +9,7 @@ use super::format::Dated;
 use super::merged::Entry;
 use super::starts::{StoredStart, Tracking};
 use super::vanished::FiringEnd;
-use crate::history::{EndedRun, Outcome};
+use crate::history::{EndedRun, Outcome, RecordText};
 use crate::jobs::facts::attempts::StoredAttempt;
 use crate::jobs::facts::definition::Counts;
 use crate::jobs::outcome::AttemptEnd;
@@ -115,7 +115,7 @@ impl Draft {
         let has_vanished = failed.reason.as_deref() == Some(EndedRun::VANISHED);
         let has_failed = match evidence.attempt(run.token) {
             Some(attempt) => !matches!(attempt.text.end, Some(AttemptEnd::Succeeded | AttemptEnd::Stopped)),
-            None => has_vanished,
+            None => failed.reason.as_deref() != Some(RecordText::STOPPED),
         };
         let is_superseded = match slot.relation_to(&run.work) {
             Relation::Earlier => true,

@@ -39,6 +39,7 @@ impl Plan {
             "death-with-long-ttl" => death_with_long_ttl(),
             "death-before-outage" => death_before_outage(),
             "death-before-lost-retry" => death_before_lost_retry(),
+            "lease-outlasts-attempt" => lease_outlasts_attempt(),
             "death-of-newer-sibling" => death_beside_sibling(Victim::Newest),
             "death-of-older-sibling" => death_beside_sibling(Victim::Oldest),
             "shared-name" => shared_name(),
@@ -205,6 +206,14 @@ fn death_before_lost_retry() -> Plan {
     let plan = Plan::written(line, Incident::HostDeath, 2, 900).troubled(Trouble::Fails, 30, 60);
     let outage = Step::Outage { length: 40 * SECOND, hangs: false };
     plan.step(31, Step::KillRunner(Victim::Newest)).step(32, outage)
+}
+
+/// Blocking work reaches its time limit, and keeps the lock until the store has forgotten its attempt. The next firing is quick.
+fn lease_outlasts_attempt() -> Plan {
+    let line = Line { work: 100, ttl: 4 * MINUTE, at_most: 20 * SECOND, overdue: 0, ..UNEVEN };
+    let line = Line { retries: 3, retry_delay: MINUTE, ..line };
+    let plan = Plan::written(line, Incident::None, 1, 2000).troubled(Trouble::Overruns, 1200, 1200);
+    Plan { program: Program::BlockingLibrary, ..plan }
 }
 
 /// Host 0 has run the firing at 0 alone. The clock of host 1 is ahead, so it gets the next one.
