@@ -237,7 +237,7 @@ fn a_removed_name_must_leave_the_list_quietly() {
 
 #[test]
 fn a_failure_from_before_the_removal_stands() {
-    let removed_at = |time| Case::of(&[OLD]).run(0, Stopped).restart(time, time, &[]);
+    let removed_at = |time| Case::of(&[OLD]).run(0, Stopped).restart(1, 2, &[MOVED]).restart(time, time, &[]);
     removed_at(100).listed(101, Some(Health::Failed)).assert_passes();
     removed_at(100).listed(101, Some(Health::Missed)).assert_breaks("after its removal");
     removed_at(55).listed(62, Some(Health::Failed)).assert_breaks("after its removal");
