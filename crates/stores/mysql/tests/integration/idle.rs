@@ -31,7 +31,8 @@ async fn idle_client_keeps_one_connection_and_later_none(flavor: Flavor) {
     let store = open(&server, "", &clock);
     let has_grown = async || {
         burst(&store).await;
-        connections(&server) == 6
+        // A slow login goes on after its request has found another connection, so there may be more.
+        connections(&server) >= 6
     };
     wait::until_async("the pool is full", has_grown).await;
     let aborted_before = aborted();
