@@ -31,8 +31,8 @@ async fn idle_client_keeps_one_connection_and_later_none(flavor: Flavor) {
     let store = open(&server, "", &clock);
     let has_grown = async || {
         burst(&store).await;
-        // A slow login goes on after its request has found another connection, so there may be more.
-        connections(&server) >= 6
+        // A slow login goes on after its request has found another connection, so the pool may reach its limit of 11.
+        (6..=11).contains(&connections(&server))
     };
     wait::until_async("the pool is full", has_grown).await;
     let aborted_before = aborted();

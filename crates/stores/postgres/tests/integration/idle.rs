@@ -46,8 +46,8 @@ async fn wait_and_burst(server: &Server, store: &PostgresStore) {
     end(store, &waiting).await;
     let has_grown = async || {
         try_join_all((0..50).map(|_| store.describe())).await.unwrap();
-        // A slow login goes on after its request has found another connection, so there may be more.
-        count_sessions(server, "true") >= 7
+        // A slow login goes on after its request has found another connection, so the pool may reach its limit of 11.
+        (7..=12).contains(&count_sessions(server, "true"))
     };
     wait::until_async("the pool is full", has_grown).await;
 }
