@@ -102,6 +102,7 @@ def _settings(request: Request, kind: str | None) -> dict[str, Any]:
 class DjangoCaller(Caller):
     has_tenant = False
     earlier: Any = None
+    invoices: Any = None
 
     def serve(self, steps: list[Step]) -> None:
         self.alias = _alias_of(self.request)
@@ -111,6 +112,10 @@ class DjangoCaller(Caller):
         try:
             self.run(steps)
         finally:
+            if self.invoices is not None:
+                # Django keeps a failed request's exception, and with it this iterator. The garbage collector would
+                # later close its cursor inside another request's transaction, and abort that.
+                self.invoices.close()
             if self.has_tenant:
                 self.sql("RESET search_path")
             if self.option("connection"):
