@@ -45,6 +45,7 @@ pub(super) struct Tries {
 pub(super) struct UncheckedTry {
     /// The token of the newest attempt before it.
     pub(super) token_before: u64,
+    pub(super) offered_at: BootTime,
     /// Why it has failed, if it has.
     pub(super) failure: Option<String>,
 }

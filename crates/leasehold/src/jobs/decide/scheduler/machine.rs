@@ -314,20 +314,26 @@ fn offer_or_back_off(
     let Some(fruitless) = due.tries.unchecked.take().filter(|last| last.token_before == newest_token) else {
         return offer(due, newest_token, now, context);
     };
-    let mut record = None;
-    if let Some(failure) = fruitless.failure {
-        due.tries.failed_starts += 1;
-        if due.tries.failed_starts == FAILED_STARTS_TO_RECORD {
-            record =
-                Some(Box::new(RecordText { error: Some(failure), ..RecordText::ended(Outcome::Failed) }));
+    let Some(failure) = fruitless.failure else {
+        if now.boot.since(fruitless.offered_at) < waits::delay_after(due.tries.setbacks) {
+            return back_off(due, None, now);
         }
+        // The delay has passed, as when the try has lost the lock to another run. A further one would hold up the takeover.
+        due.tries.setbacks += 1;
+        return offer(due, newest_token, now, context);
+    };
+    let mut record = None;
+    due.tries.failed_starts += 1;
+    if due.tries.failed_starts == FAILED_STARTS_TO_RECORD {
+        record = Some(Box::new(RecordText { error: Some(failure), ..RecordText::ended(Outcome::Failed) }));
     }
     back_off(due, record, now)
 }
 
 fn offer(mut due: Box<Due>, newest_token: u64, now: Now, context: &mut Context<'_>) -> Transition {
     due.tries.has_tried = true;
-    due.tries.unchecked = Some(UncheckedTry { token_before: newest_token, failure: None });
+    due.tries.unchecked =
+        Some(UncheckedTry { token_before: newest_token, offered_at: now.boot, failure: None });
     if now.boot >= due.ends() {
         due.is_last_try = true;
     }

@@ -71,7 +71,7 @@ impl Backoff {
     }
 }
 
-fn delay_after(setbacks: u32) -> Duration {
+pub(super) fn delay_after(setbacks: u32) -> Duration {
     FIRST_BACKOFF.saturating_mul(2_u32.saturating_pow(setbacks)).min(MAX_BACKOFF)
 }
 

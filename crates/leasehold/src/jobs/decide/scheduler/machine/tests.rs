@@ -362,6 +362,22 @@ fn a_try_that_stores_no_attempt_delays_the_next_and_is_recorded_if_it_fails_twic
     ]);
 }
 
+/// The look before the try has found the lock free, and then the attempt of a run that had taken it meanwhile.
+#[test]
+fn standing_by_after_a_lost_race_counts_towards_the_delay_of_the_next_try() {
+    let retries_after = |machine: Machine, seconds| {
+        machine.on(Event::Resume).after(seconds).sees(Next::Claim(Count::FIRST), 1)
+    };
+    let lost = || standing_by().sees(Next::Claim(Count::FIRST), 1);
+    check([
+        (retries_after(lost(), 0), "back off 1s"),
+        (retries_after(lost(), 1), "offer"),
+        (retries_after(retries_after(lost(), 40), 1), "back off 2s"),
+        (retries_after(lost(), 40).launches(), "start"),
+        (retries_after(lost().fails(), 40), "back off 1s"),
+    ]);
+}
+
 #[test]
 fn work_that_has_succeeded_here_is_never_repeated() {
     check([
