@@ -163,6 +163,11 @@ fn a_restart_during_a_cooldown_misses_no_firing() {
 }
 
 #[test]
+fn a_restart_keeps_the_firing_that_waits_for_a_long_run() {
+    replay_alerts("restart-during-overrun", &["report Stopped", "Period: 5,", "Start: 5,", "SentMissed: 0"]);
+}
+
+#[test]
 fn a_stopped_run_that_waits_for_its_cooldown_has_not_failed() {
     replay_alerts("stop-before-cooldown", &["report Stopped", "report Succeeded", "SentFailed: 0"]);
 }

@@ -192,9 +192,8 @@ impl<'a> Situation<'a> {
             own.map(|own| Latest { text: own.text.clone(), age: now.since(own.ended_at), stored: None });
         let mut latest =
             stored.into_iter().chain(own).max_by_key(|it| (it.text.token, it.text.end.is_some()));
-        let is_recent = |success: &Latest| {
-            observations.standby.is_some_and(|it| success.age <= now.since(it.since) + it.after_firing)
-        };
+        let is_recent =
+            |success: &Latest| observations.standby.is_some_and(|it| success.age <= it.since_firing(now));
         let success =
             latest.take_if(|latest| latest.text.end == Some(AttemptEnd::Succeeded)).filter(is_recent);
         let success = success.and_then(|success| success.stored).map(|stored| stored.marker);
@@ -260,7 +259,8 @@ impl<'a> Situation<'a> {
         if may_have_run {
             return Some(PASS);
         }
-        if late.by <= late.catch_up {
+        // A firing that has had to wait for the previous run is on time, as it is for a scheduler that stays up.
+        if late.by <= late.catch_up || self.observations.is_behind_run {
             return None;
         }
         // So soon after the firing, a scheduler that was up may be about to start it.

@@ -6,7 +6,7 @@ use leasehold_core::{BootTime, Marker, fault};
 
 use crate::config::OnFail;
 use crate::history::host_of;
-use crate::jobs::facts::attempts::AttemptText;
+use crate::jobs::facts::attempts::{AttemptText, StoredAttempt};
 use crate::jobs::facts::lock::LockState;
 use crate::jobs::facts::read::Facts;
 use crate::jobs::facts::statement::RunningWork;
@@ -25,6 +25,8 @@ pub(crate) struct Observations {
     pub(crate) standby: Option<Watching>,
     /// Set for a scheduler that was not up at the firing.
     pub(crate) late_start: Option<LateStart>,
+    /// Whether that firing has had to wait for the run of an earlier one, or for its cooldown.
+    pub(crate) is_behind_run: bool,
     /// Whether a reload has removed the scheduler's line.
     pub(crate) is_leaving: bool,
     /// Whether the scheduler's standby ends before its next firing.
@@ -72,6 +74,12 @@ pub(crate) struct Watching {
     pub(crate) ttl: Duration,
     /// How long before that its firing was. A success in that time counts for it.
     pub(crate) after_firing: Duration,
+}
+
+impl Watching {
+    pub(super) fn since_firing(self, now: BootTime) -> Duration {
+        now.since(self.since) + self.after_firing
+    }
 }
 
 /// How late a scheduler has first seen a firing.
@@ -152,6 +160,10 @@ impl Observations {
         if matches!(facts.lock, LockState::Unread) {
             return;
         }
+        if let Some(watching) = self.standby.filter(|_| settings.standby().is_some()) {
+            // A run that dies leaves no ending, so a later read may no longer show it.
+            self.is_behind_run |= has_run_since(facts, settings, watching.since_firing(now));
+        }
         let attempts = facts.attempts.iter().filter(|it| it.relation == Relation::Same).map(|it| &it.text);
         let previous = self.previous.as_ref().map(|previous| &previous.text);
         self.newest_token = attempts.clone().chain(previous).map(|it| it.token).max().unwrap_or(0);
@@ -193,4 +205,15 @@ impl Observations {
             self.late_marker_until.take_if(|until| *until <= now);
         }
     }
+}
+
+/// Returns whether the run of an earlier slot, or its cooldown, has kept the lock beyond a time that was this long `ago`.
+fn has_run_since(facts: &Facts, settings: &JobSettings, ago: Duration) -> bool {
+    let has_lasted = |attempt: &StoredAttempt| {
+        let is_start = attempt.text.end.is_none() && !attempt.text.reaches_limit;
+        let cooldown = if is_start { settings.at_least } else { Duration::ZERO };
+        attempt.marker.age < ago + cooldown
+    };
+    facts.holders_work == Some(Relation::Earlier)
+        || facts.attempts.iter().any(|attempt| attempt.relation == Relation::Earlier && has_lasted(attempt))
 }

@@ -48,6 +48,7 @@ fn starting(late: u64) -> Case {
 fn late_with(grace: Grace, late: u64, catch_up: u64) -> Case {
     scheduler().with(|case| {
         case.observations.late_start = Some(LateStart { by: secs(late), catch_up: secs(catch_up), grace });
+        case.observations.standby = Some(Watching { since: case.now, ttl: TTL, after_firing: secs(late) });
         case.facts.was_scheduled = true;
     })
 }
@@ -112,6 +113,13 @@ impl Case {
         self.with(|case| {
             case.facts.attempts.push(StoredAttempt { text, marker: marker(ago), relation: Relation::Same })
         })
+    }
+
+    /// Adds a marker of the previous firing's attempt, which was stored `ago`.
+    fn earlier_attempt(self, end: Option<AttemptEnd>, ago: u64) -> Self {
+        let attempt =
+            StoredAttempt { text: self.text(1, end), marker: marker(ago), relation: Relation::Earlier };
+        self.with(|case| case.facts.attempts.push(attempt))
     }
 
     /// The caller's own first attempt has failed `ago`, which the store has missed.
@@ -399,6 +407,27 @@ fn a_starting_scheduler_does_what_a_running_one_would() {
         ("before its retry", ran_out(starting(HOUR).attempt(1, Some(Failed), 99), true), "pass"),
         ("before its failure", ran_out(starting(HOUR).attempt(1, Some(Failed), 99), false), "claim 2"),
         ("before a deployment", ran_out(starting(HOUR).attempt(1, Some(Stopped), 99), false), "claim 2"),
+    ]);
+}
+
+#[test]
+fn a_firing_that_has_waited_for_the_previous_run_is_not_too_late() {
+    let late = || late_with(Grace::IfInForce, 600, 0).earlier_attempt(None, HOUR);
+    let running = || late().held(1, Some(Relation::Earlier));
+    let stopped = || late().earlier_attempt(Some(Stopped), 5);
+    let cooldown = |time| late().with(|case| case.settings.at_least = secs(time));
+    check([
+        ("that run was stopped", stopped(), "claim 1"),
+        ("it has ended after the firing", late().earlier_attempt(Some(Succeeded), 599), "claim 1"),
+        ("it had ended before", late().earlier_attempt(Some(Succeeded), 601), "missed"),
+        ("it goes on", running(), "wait 3600"),
+        ("it has died meanwhile", running().after(700), "claim 1"),
+        ("another holder has the lock", late().held(2, Some(Relation::Other)), "missed"),
+        ("its cooldown has outlasted the firing", cooldown(HOUR - 599), "claim 1"),
+        ("its cooldown was over", cooldown(HOUR - 601), "missed"),
+        ("the job has no standby", stopped().with(|case| case.settings.recovery = None), "missed"),
+        ("the schedule is new", stopped().with(|case| case.facts.was_scheduled = false), "pass"),
+        ("the standby has run out", stopped().skipped(SkipReason::Busy, 0, false), "pass"),
     ]);
 }
 

@@ -109,7 +109,7 @@ impl Firings<'_> {
     fn missed_start(&self) -> Option<u64> {
         let job = self.job;
         let expected = job.expected.as_ref()?;
-        // A scheduler that starts during a long run or a cooldown records a miss, although the firing is only waiting.
+        // A scheduler that starts late may record a miss while the others are only waiting for the lock.
         if !self.is_idle() || job.at <= expected.free_at.saturating_add(micros(GRACE)) {
             return None;
         }

@@ -90,8 +90,6 @@ impl Firing<'_> {
         } else if job.line.overlap > 0 && job.is_unknown_to_store_at(time) {
             // It has no standby, and nothing says that it was due.
             Some(tolerated)
-        } else if !self.is_superseded(&wait) && self.is_superseded_after_stop() {
-            Some(tolerated)
         } else if !self.is_superseded(&wait) {
             tally.add(Event::FiringMissed);
             Some(problem)
@@ -274,15 +272,6 @@ impl Firing<'_> {
 
     fn is_superseded(&self, wait: &Wait) -> bool {
         !wait.obstacles.is_empty() && wait.until + self.job.margin >= self.next
-    }
-
-    /// Returns whether it has waited for a run that was stopped, and the next firing comes before that counts as failed.
-    fn is_superseded_after_stop(&self) -> bool {
-        self.job.runs.iter().any(|run| {
-            run.ending == Ending::Stopped
-                && (run.from..run.to).contains(&self.time)
-                && self.next <= run.to + TAKEOVER + self.job.margin
-        })
     }
 
     /// Returns whether its job was being retired when an attempt could have started at this time.

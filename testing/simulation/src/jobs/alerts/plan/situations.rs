@@ -34,6 +34,7 @@ impl Plan {
             "restart-in-cooldown" => restart_in_cooldown(),
             "deployment-in-uneven-cooldown" => deployment_in_uneven_cooldown(),
             "stop-before-cooldown" => stop_before_cooldown(),
+            "restart-during-overrun" => restart_during_overrun(),
             "death-after-waiting" => death_after_waiting(),
             "withdrawn-canary" => withdrawn_canary(),
             "death-with-long-ttl" => death_with_long_ttl(),
@@ -172,6 +173,13 @@ fn deployment_in_uneven_cooldown() -> Plan {
 fn stop_before_cooldown() -> Plan {
     let line = Line { at_least: 3 * MINUTE, work: 4 * SECOND, overdue: 0, ..UNEVEN };
     Plan::written(line, Incident::ShortRestart, 1, 2000).stop(1202, 0, CLEANLY).start(1248, 0, 0)
+}
+
+/// The firing at 300 waits for the run before it, which a restart stops 80 s before the next firing.
+fn restart_during_overrun() -> Plan {
+    let hangs = Trouble::Hangs { length: 10 * MINUTE, succeeds: true };
+    let plan = Plan::written(EVERY_FIVE_MINUTES, Incident::ShortRestart, 1, 1300).troubled(hangs, 0, 0);
+    plan.stop(520, 0, CLEANLY).start(525, 0, 0)
 }
 
 /// The run for 300 starts at 450, and is killed after the next firing has come.
