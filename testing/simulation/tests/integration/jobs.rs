@@ -146,6 +146,11 @@ fn a_new_job_is_not_overdue_during_its_first_run() {
 }
 
 #[test]
+fn a_first_firing_that_an_outage_loses_is_reported() {
+    replay_alerts("added-in-outage", &["sends Missed for app:report-0"]);
+}
+
+#[test]
 fn a_failure_that_an_outage_hides_uses_up_no_retry() {
     replay_alerts("failure-in-outage", &["starts attempt 3 of report", "sends Failed for report"]);
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use leasehold_core::{Error, Result};
+use leasehold_core::{BootTime, Error, Result};
 
 use super::firing::Firing;
 use super::placeholder::Placeholder;
@@ -43,6 +43,8 @@ pub(super) struct FiringLoop {
     pub(super) shared: Shared,
     state: State,
     calendar: Calendar,
+    /// When it made its first step.
+    began: Option<BootTime>,
     /// The standby, while a firing is due.
     watcher: Option<Box<Watcher>>,
     /// The placeholder that was claimed for the try that is about to start.
@@ -59,7 +61,8 @@ enum Pause {
 
 impl FiringLoop {
     pub(super) fn new(shared: Shared) -> Self {
-        Self { shared, state: State::Idle, calendar: Calendar::default(), watcher: None, placeholder: None }
+        let calendar = Calendar::default();
+        Self { shared, state: State::Idle, calendar, began: None, watcher: None, placeholder: None }
     }
 
     /// Waits until a try is worthwhile. Returns `None` once the loop's request is finished. It is cancel safe.
@@ -94,6 +97,7 @@ impl FiringLoop {
 
     fn step(&mut self, event: Event) -> Action {
         let now = now(&self.shared.client);
+        self.began.get_or_insert(now.boot);
         let mut position = self.shared.progress.position();
         let mut context =
             Context { line: &self.shared.line, calendar: &mut self.calendar, position: &mut position };
@@ -217,7 +221,10 @@ impl FiringLoop {
         if !progress.may_register() {
             return Ok(());
         }
-        let reason = if self.calendar.has_registered() { Reason::Refresh } else { Reason::Load };
+        let reason = match self.began {
+            Some(began) if !self.calendar.has_registered() => Reason::Load(began),
+            Some(_) | None => Reason::Refresh,
+        };
         Box::pin(register(client, line, reporter, reason)).await
     }
 

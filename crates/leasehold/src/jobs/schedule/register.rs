@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use leasehold_core::Result;
+use leasehold_core::{BootTime, Result};
 
 use super::reporter::Reporter;
 use super::siblings::{own_schedules, siblings};
@@ -22,12 +22,18 @@ use crate::jobs::state::{Role, RunState};
 /// Why a scheduler registers its schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reason {
-    /// It has just begun.
-    Load,
+    /// It has begun at this time. An outage may have kept it from registering since then.
+    Load(BootTime),
     /// The store may have lost its data.
     Refresh,
     /// A schedule of its job was ended, by a client that could not know whether anybody still runs it.
     Ended,
+}
+
+impl Reason {
+    fn is_load(self) -> bool {
+        matches!(self, Self::Load(_))
+    }
 }
 
 /// Stores the marker of the job's schedule. Also adds the job to the list, so that it is overdue even if it never runs.
@@ -62,7 +68,7 @@ async fn store_schedule(client: &Leasehold, line: &Line, reason: Reason) -> Resu
     let stored = Schedules::read(client, &job.name).await?;
     let own = own_schedules(client, line);
     stored.register(&own.schedule, job.firings.as_period().period().keep()).await?;
-    let is_edit = reason == Reason::Load && edits::replaces_others(job, stored.in_force_for(&own.schedule));
+    let is_edit = reason.is_load() && edits::replaces_others(job, stored.in_force_for(&own.schedule));
     if is_edit && stored.end(EndReason::Replaced, |schedule| !own.contains(schedule)).await? {
         requests::announce_ends(client, vec![job.name.as_str()]).await?;
     }
@@ -110,7 +116,7 @@ async fn add_to_list(
     let is_outdated = |listed: &Definition| {
         // A program may have the job too, and hosts may keep their file in different places. They must not take turns at
         // stating that.
-        let has_moved = reason == Reason::Load
+        let has_moved = reason.is_load()
             && (listed.origin != line.origin
                 || listed.crontab != line.crontab
                 || listed.has_exact_firings != Some(line.has_exact_firings));
@@ -127,10 +133,14 @@ async fn add_to_list(
     if reason != Reason::Refresh && edits::counts_from_now(&known, &definition, now) {
         definition.edited_at_ms = Some(now / 1000);
     }
-    let facts =
-        vec![Fact::Known(definition.clone()).dated(known.first_seen.unwrap_or_default()).written_at(now)];
+    let mut fact =
+        Fact::Known(definition.clone()).dated(known.first_seen.unwrap_or_default()).written_at(now);
+    if let Reason::Load(began) = reason {
+        // The firings since then were due, so the list must expect them.
+        fact = fact.in_force_for(client.clock().now().since(began));
+    }
     let name = Names::new(client, &job.name)?;
-    entry::Write { name, by: client.owner().id(), known, facts }.send(client).await?;
+    entry::Write { name, by: client.owner().id(), known, facts: vec![fact] }.send(client).await?;
     if let Some(warning) = definition.zone_warning() {
         reporter.warn(warning);
     }

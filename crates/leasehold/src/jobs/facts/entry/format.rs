@@ -59,6 +59,11 @@ impl Dated {
     pub(crate) fn written_at(self, now: u64) -> Self {
         Self { clock_ms: Some(now / 1000), ..self }
     }
+
+    /// Adds for how long the writer of a definition has had its firings.
+    pub(crate) fn in_force_for(self, time: Duration) -> Self {
+        Self { in_force_ms: Some(millis(time)), ..self }
+    }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -118,7 +118,7 @@ impl Write {
             dated.replaces = replaced.map(|(_, key)| key.clone()).take(MAX_REPLACED).collect();
             dated.ended.extend(&ended);
             dated.namespace = self.namespace_for(&dated.fact, entry);
-            dated.in_force_ms = entry.in_force_for(&dated.fact).map(millis);
+            dated.in_force_ms = entry.in_force_for(&dated.fact).map(millis).or(dated.in_force_ms);
             let key = dated.fact.start_key().cloned().unwrap_or_else(new_key);
             let text = serde_json::to_string(dated);
             marker(self.name.full.clone(), self.by.clone(), key, text.unwrap_or_default())

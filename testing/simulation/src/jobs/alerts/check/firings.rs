@@ -87,9 +87,6 @@ impl Firing<'_> {
         } else if time < job.added_at() + job.margin {
             // An edit that makes a new job may lose a firing, because the old name may have done its work.
             if has_downtime { Some(tolerated) } else { None }
-        } else if job.line.overlap > 0 && job.is_unknown_to_store_at(time) {
-            // It has no standby, and nothing says that it was due.
-            Some(tolerated)
         } else if !self.is_superseded(&wait) {
             tally.add(Event::FiringMissed);
             Some(problem)

@@ -110,11 +110,6 @@ impl<'a> Job<'a> {
         self.loads.first().map_or(0, |load| load.from)
     }
 
-    /// Returns whether the store has been down from the job's first load until this time.
-    pub(super) fn is_unknown_to_store_at(&self, time: i64) -> bool {
-        self.journal.outages.iter().any(|outage| outage.from <= self.added_at() && time <= outage.to)
-    }
-
     pub(super) fn successes(&self) -> impl Iterator<Item = &'a Run> {
         self.runs.iter().copied().filter(|run| run.ending == Ending::Succeeded)
     }

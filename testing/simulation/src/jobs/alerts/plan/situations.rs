@@ -29,6 +29,7 @@ impl Plan {
             "fast-hosts" => wrong_clocks(29, -29),
             "slow-hosts" => wrong_clocks(-39, 0),
             "added-late-in-gap" => added_late_in_gap(),
+            "added-in-outage" => added_in_outage(),
             "failure-in-outage" => failure_in_outage(),
             "loss-and-takeover" => loss_and_takeover(),
             "restart-in-cooldown" => restart_in_cooldown(),
@@ -140,6 +141,13 @@ fn wrong_clocks(host: i64, monitor: i64) -> Plan {
 /// The job is first known 85 s before its first firing, and its limit of 90 s ends during that run.
 fn added_late_in_gap() -> Plan {
     Plan::written(Line { work: 25 * SECOND, ..UNEVEN }, Incident::None, 0, 1500).start(1115, 0, 0)
+}
+
+/// A job without a standby is added, and loses its first firing, during an outage that is too short for an alert.
+fn added_in_outage() -> Plan {
+    let line = Line { form: Form::Unnamed, overlap: 2, ..Line::plain(SUBJECT, Schedule::NIGHTLY) };
+    let plan = Plan::written(line, Incident::Outage, 0, 900);
+    plan.step(-15, Step::Outage { length: 50 * SECOND, hangs: false }).start(-10, 0, 0)
 }
 
 /// The store never learns of the first failure, so that uses up no retry.
