@@ -46,9 +46,10 @@ pub(super) fn check(job: &Job<'_>, listing: &Listing) -> Result<(), &'static str
         };
         return if is_true { Ok(()) } else { Err("it has an alert, although no work is missing") };
     }
-    // A failure from before the removal stands until the retirement.
+    // A failure from before the removal stands until the retirement, or until a run that outlives its line succeeds.
     let removed_at = job.loads.iter().map(|(load, _)| load.to).filter(|to| *to <= at).max().unwrap_or(at);
-    let had_failed = health == Health::Failed && has_failed_by(job, removed_at);
+    let has_recovered = last_success(job, at).is_some_and(|run| run.to + MOMENT >= removed_at);
+    let had_failed = health == Health::Failed && has_failed_by(job, removed_at) && !has_recovered;
     if is_retired_by_all(job) && may_be_retired(job, at) && !had_failed {
         Err("it counts as missed or failed after its removal")
     } else {

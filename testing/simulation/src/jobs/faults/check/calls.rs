@@ -64,16 +64,18 @@ fn is_done(work: &Work<'_>, time: i64) -> bool {
     !work.runs.is_empty() || work.calls.iter().any(may_have_marked)
 }
 
-/// Returns whether a host in another zone has done a later date. A job does not go back from that.
+/// Returns whether a host in another zone has done a later date, and began before this one was over. A job does not go back from that.
 fn is_overtaken(work: &Work<'_>, call: Call<'_>) -> bool {
     let Work { plan, journal, .. } = work;
     journal.runs.iter().any(|run| {
         let firing = &plan.firings[run.process];
+        let began = journal.processes[run.process].wall;
         run.ending == Ending::Succeeded
             && run.to <= call.process.ended_at
             && firing.line == call.firing.line
             && plan.hosts[firing.host].zone != plan.hosts[call.firing.host].zone
-            && plan.period_at(firing, journal.processes[run.process].wall).id > call.period.id
+            && plan.period_at(firing, began).id > call.period.id
+            && plan.period_at(call.firing, began).id <= call.period.id
     })
 }
 
