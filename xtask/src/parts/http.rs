@@ -35,8 +35,7 @@ const PEERS: &[Requirement] = &[
 /// Runs the tests that need no browser or proxy.
 pub(super) fn service(session: &mut Session<'_>) -> Result<()> {
     let Some(pytest) = prepare_tests(session, &[CLIENTS], "requirements.txt")? else { return Ok(()) };
-    // Each test has servers of its own, and mostly waits for them.
-    let pytest = pytest.args(["-m", "not full", "--numprocesses=4", "--dist=worksteal"]);
+    let pytest = pytest.args(["-m", "not full"]);
     run_tests(session, &pytest.env("LEASEHOLD_TEST_STORES", DEFAULT_STORES))
 }
 
@@ -63,6 +62,7 @@ fn prepare_tests(
     if !prepare(session, &environment, &format!("{TESTS}/{requirements}"))? {
         return Ok(None);
     }
-    let pytest = pytest(session, &environment).args([TESTS]);
+    // Each test has servers of its own, and mostly waits for them.
+    let pytest = pytest(session, &environment).args([TESTS, "--numprocesses=4", "--dist=worksteal"]);
     Ok(Some(pytest.env("LEASEHOLD_TEST_EXECUTABLE", text(&target.join("debug/leasehold")))))
 }
