@@ -169,7 +169,8 @@ fn a_restart_during_a_cooldown_misses_no_firing() {
 
 #[test]
 fn a_restart_keeps_the_firing_that_waits_for_a_long_run() {
-    replay_alerts("restart-during-overrun", &["report Stopped", "Period: 5,", "Start: 5,", "SentMissed: 0"]);
+    let start = "process 1 starts attempt 1 of report for 2026-01-05T02:05:00Z";
+    replay_alerts("restart-during-overrun", &["report Stopped", start, "SentMissed: 0"]);
 }
 
 #[test]

@@ -48,7 +48,6 @@ fn starting(late: u64) -> Case {
 fn late_with(grace: Grace, late: u64, catch_up: u64) -> Case {
     scheduler().with(|case| {
         case.observations.late_start = Some(LateStart { by: secs(late), catch_up: secs(catch_up), grace });
-        case.observations.standby = Some(Watching { since: case.now, ttl: TTL, after_firing: secs(late) });
         case.facts.was_scheduled = true;
     })
 }
@@ -412,7 +411,8 @@ fn a_starting_scheduler_does_what_a_running_one_would() {
 
 #[test]
 fn a_firing_that_has_waited_for_the_previous_run_is_not_too_late() {
-    let late = || late_with(Grace::IfInForce, 600, 0).earlier_attempt(None, HOUR);
+    let after_firing = |case: &mut Case| case.observations.standby.as_mut().unwrap().after_firing = secs(600);
+    let late = || late_with(Grace::IfInForce, 600, 0).with(after_firing).earlier_attempt(None, HOUR);
     let running = || late().held(1, Some(Relation::Earlier));
     let stopped = || late().earlier_attempt(Some(Stopped), 5);
     let cooldown = |time| late().with(|case| case.settings.at_least = secs(time));

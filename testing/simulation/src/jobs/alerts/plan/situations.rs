@@ -146,7 +146,7 @@ fn added_late_in_gap() -> Plan {
 /// A job without a standby is added, and loses its first firing, during an outage that is too short for an alert.
 fn added_in_outage() -> Plan {
     let line = Line { form: Form::Unnamed, overlap: 2, ..Line::plain(SUBJECT, Schedule::NIGHTLY) };
-    let plan = Plan::written(line, Incident::Outage, 0, 900);
+    let plan = Plan::written(line, Incident::Outage, 0, DAY + 150).lull(1200, DAY + START);
     plan.step(-15, Step::Outage { length: 50 * SECOND, hangs: false }).start(-10, 0, 0)
 }
 
