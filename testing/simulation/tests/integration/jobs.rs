@@ -99,6 +99,12 @@ fn a_run_that_starts_as_its_line_retires_does_not_list_it_again() {
     replay(&["--operators", "--replay", "50816"], &words);
 }
 
+#[test]
+fn a_firing_that_came_during_a_run_needs_no_catch_up() {
+    let start = "process 2 starts attempt 1 of app:task1-0 for 2026-11-07T22:02:00Z";
+    replay(&["--operators", "--replay", "54172"], &["catch_up 0", start]);
+}
+
 /// Runs one scenario of each incident. The part `alert-simulation` runs 500.
 #[test]
 #[cfg_attr(xtask, heavy)]

@@ -74,13 +74,23 @@ impl<'a> Firing<'a> {
         let is_exempt = self.loads().any(|(load, line)| line.form == Form::Run && starts_in_grace(load));
         if self.is_from_before_its_line() && !is_exempt {
             Err("it has run although its line was not there at the time")
-        } else if !self.loads().any(|(load, _)| is_in_time(load) || starts_in_grace(load)) {
+        } else if !self.loads().any(|(load, _)| is_in_time(load) || starts_in_grace(load))
+            && !self.may_have_waited()
+        {
             Err("it has run although it was too late for the grace and the catch-up")
         } else if self.is_skipped_by_pause() {
             Err("it has run although a pause had skipped it")
         } else {
             Ok(())
         }
+    }
+
+    /// Returns whether the run of an earlier firing, or the lease that it has left behind, has lasted until this one.
+    fn may_have_waited(&self) -> bool {
+        self.job.runs.iter().any(|run| {
+            let lease = if run.ending == Ending::Killed { Line::TTL } else { 0 };
+            run.firing < self.at && self.at < run.to + lease + MOMENT
+        })
     }
 
     fn check_start(&self, earlier: &[&Run], run: &Run) -> Result<(), &'static str> {

@@ -57,6 +57,14 @@ impl Firing<'_> {
         process.started_at - self.time.start
     }
 
+    /// Returns whether the run of an earlier firing, or the lease that it has left behind, has lasted until this one.
+    fn may_have_waited(&self) -> bool {
+        self.journal.runs.iter().any(|run| {
+            let lease = if run.ending == Ending::Killed { self.plan.ttl } else { 0 };
+            run.firing < self.time.start && self.time.start < run.to + lease + PROMPT
+        })
+    }
+
     /// Returns whether a run has succeeded, and must not be repeated by the `next`.
     fn forbids_repeat(&self, run: &Run, next: &Run) -> bool {
         let standby = self.time.end - self.time.start;
@@ -95,7 +103,7 @@ impl Firing<'_> {
                 return Err("it was resumed before the delay for its stops was over");
             } else if deaths > MAX_TAKEOVERS {
                 return Err("it was taken over after a third death");
-            } else if self.lateness(process) > limit && !may_be_attempted {
+            } else if self.lateness(process) > limit && !may_be_attempted && !self.may_have_waited() {
                 return Err("it was caught up although it was too late, or older than the schedule");
             } else if process.started_at >= self.time.end {
                 return Err("it was caught up although it was not the latest");
