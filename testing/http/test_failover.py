@@ -13,8 +13,10 @@ from typing import NamedTuple
 import pytest
 from proxies import HOST, haproxy, reserved_port
 from support import TIMEOUT, until
+from test_access import secret, write_tokens
 
 CLIENTS, KILLS, TERMS_PER_STEP = 4, 6, 10
+TOKEN = secret("ci")
 
 
 class Term(NamedTuple):
@@ -69,9 +71,13 @@ def take_turn(proxy, path):
 def test_no_overlap_while_a_server_is_killed(serve, tmp_path):
     store = next(url for url in os.environ["LEASEHOLD_TEST_URLS"].split() if url.startswith("redis://"))
     path, terms, stop = f"/v1/locks/failover-{uuid.uuid4()}", [], threading.Event()
+    tokens = tmp_path / "tokens.toml"
+    write_tokens(tokens, {"ci": 'lock = ["*"]'})
 
     def start(port):
-        return serve("--listen", f"127.0.0.1:{port}", "--allow-host", HOST, store=store)
+        server = serve("--listen", f"127.0.0.1:{port}", "--allow-host", HOST, "--auth-file", tokens, store=store)
+        server.token = TOKEN
+        return server
 
     def contend():
         while not stop.is_set():
@@ -88,6 +94,7 @@ def test_no_overlap_while_a_server_is_killed(serve, tmp_path):
     with reserved_port() as port:
         victim = start(port)
         with haproxy(tmp_path, [start(0), victim]) as proxy, ThreadPoolExecutor(CLIENTS) as pool:
+            proxy.token = TOKEN
             clients = [pool.submit(contend) for _ in range(CLIENTS)]
             try:
                 for _ in range(KILLS):

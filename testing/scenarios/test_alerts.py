@@ -126,7 +126,8 @@ def bury_history(processes: Processes) -> None:
         INSERT INTO record (kind, name, made_by, text, made, made_wall)
         SELECT kind, ?, made_by, text, made, made_wall FROM record WHERE name = 'plain' AND kind = 'run'
     """
-    with contextlib.closing(sqlite3.connect(processes.store.removeprefix("sqlite:"), TIMEOUT)) as database, database:
+    path = processes.store.removeprefix("sqlite:")
+    with contextlib.closing(sqlite3.connect(path, timeout=TIMEOUT)) as database, database:
         names = [(f"plain:{number % 30}",) for number in range(OTHER_RECORDS)]
         assert database.executemany(copy, names).rowcount == OTHER_RECORDS
 
