@@ -92,8 +92,8 @@ def test_racing_cancellations_leave_nothing(aio, other):
             outcomes[task.cancelled()] += 1
             # Follows the time that an acquire takes, however slow the machine is.
             delay = min(delay * 1.2, 1) if task.cancelled() else delay / 2
-            task.cancelled() or task.result()
-            del task
+            if not task.cancelled() and (lease := task.result()):
+                await lease.release()
 
     async def main():
         await asyncio.gather(*map(race, range(50)))
