@@ -59,6 +59,8 @@ impl Right {
 #[derive(Debug)]
 pub(crate) struct Access {
     file: Option<PathBuf>,
+    /// Whether the file was a regular one at the start. A pipe can be read only once.
+    is_reloadable: bool,
     tokens: watch::Sender<Tokens>,
     owner: ServerOwner,
 }
@@ -67,6 +69,7 @@ impl Access {
     pub(crate) fn open(file: Option<PathBuf>, log: &dyn Log) -> Result<Self, ConfigError> {
         let owner = ServerOwner::of_process();
         let mut tokens = Tokens::default();
+        let is_reloadable = file.as_ref().is_some_and(|file| file.is_file());
         if let Some(file) = &file {
             tokens = Tokens::read(file, &owner)?;
             if tokens.is_empty() {
@@ -75,7 +78,7 @@ impl Access {
                 permissions::check_readers(file)?;
             }
         }
-        Ok(Self { file, tokens: watch::Sender::new(tokens), owner })
+        Ok(Self { file, is_reloadable, tokens: watch::Sender::new(tokens), owner })
     }
 
     pub(crate) fn is_owner_only(&self) -> bool {
@@ -84,8 +87,7 @@ impl Access {
 
     /// Keeps reading the file, so that tokens can be added and revoked without a restart.
     pub(crate) async fn reload(&self, log: &dyn Log) {
-        // A pipe can be read only once.
-        let Some(file) = self.file.as_ref().filter(|file| file.is_file()) else { return };
+        let Some(file) = self.file.as_ref().filter(|_| self.is_reloadable) else { return };
         let mut last_warning = None;
         let mut last_read = None;
         loop {
@@ -232,4 +234,58 @@ fn denied(right: Right, name: &str) -> Problem {
     let right = format!("{right:?}").to_lowercase();
     Problem::forbidden(format!("this token has no {right} right on {name}"))
         .hint(format!("add a pattern to `{right}` in the server's auth file"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt as _;
+    use std::sync::Mutex;
+
+    use super::*;
+
+    const SECRET: &str = "0123456789abcdef";
+
+    #[derive(Debug, Default)]
+    struct Warnings(Mutex<Vec<String>>);
+
+    impl Log for Warnings {
+        fn notice(&self, _: &str) {}
+
+        fn warn(&self, text: &str) {
+            self.0.lock().unwrap().push(text.to_owned());
+        }
+    }
+
+    fn write(path: &Path, text: &str) {
+        fs::write(path, text).unwrap();
+        fs::set_permissions(path, Permissions::from_mode(0o600)).unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_token_can_be_revoked_if_the_file_was_missing_just_after_the_start() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("tokens.toml");
+        write(&path, &format!("[[token]]\nname = 'ci'\nsecret = '{SECRET}'\nlock = ['*']"));
+        let log = Warnings::default();
+        let access = Access::open(Some(path.clone()), &log).unwrap();
+        let is_valid = || access.find(Some(token_file::digest(SECRET))).is_ok();
+
+        // Some editors remove a file before they write it again.
+        fs::remove_file(&path).unwrap();
+        let edit = async {
+            tokio::time::sleep(RELOAD_INTERVAL * 4).await;
+            assert!(is_valid());
+            write(&path, "");
+            tokio::time::sleep(RELOAD_INTERVAL * 4).await;
+        };
+        tokio::select! {
+            () = access.reload(&log) => panic!("the server has stopped reading the file"),
+            () = edit => {}
+        }
+
+        assert!(!is_valid());
+        let warnings = log.0.lock().unwrap();
+        assert!(warnings[0].starts_with("the previous tokens stay in use"), "{warnings:?}");
+    }
 }
