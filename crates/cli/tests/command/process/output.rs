@@ -129,8 +129,9 @@ fn a_flood_keeps_its_lease_and_takes_no_memory() {
     flood(12 << 20);
 }
 
+/// A debug build needs a whole processor for minutes, which it does not get beside the sweeps of faults.
 #[test]
-#[cfg_attr(xtask, tier(full), heavy)]
+#[cfg_attr(xtask, tier(full), alone)]
 fn a_gigabyte_keeps_its_lease_and_takes_no_memory() {
     flood(1 << 30);
 }
