@@ -7,7 +7,7 @@ use super::runner::{ADAPTED_STORES, STORES};
 use super::{java, node};
 use crate::Result;
 use crate::command::CommandLine;
-use crate::context::Session;
+use crate::context::{Session, Tier};
 
 const TESTS: &str = "testing/scenarios";
 const TABLE: &str = "testing/scenarios/test_table.py";
@@ -18,7 +18,7 @@ const REDIS_DEPLOYMENTS: [&str; 2] = ["sentinel", "cluster"];
 /// The tests of the default tier.
 const DEFAULT_MARKER: &str = "not full and not adapters";
 
-/// Runs the scenarios of the default tier. With `--store`, only the table runs, on that store.
+/// Runs the scenarios that no other part runs. With `--store`, only the table runs, on that store.
 pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
     let context = session.context;
     let only = context.store.as_deref();
@@ -33,7 +33,10 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<()> {
         return Ok(());
     }
     let tests = if only.is_some() { TABLE } else { TESTS };
-    let pytest = pytest(session, &staged).env("LEASEHOLD_TEST_STORES", stores.join(" "));
+    let mut pytest = pytest(session, &staged).env("LEASEHOLD_TEST_STORES", stores.join(" "));
+    if context.tier == Tier::Full {
+        pytest = pytest.env("LEASEHOLD_TEST_FULL", "1");
+    }
     // The README's samples mostly wait, so they run beside the table.
     let pytest = pytest.args(["--numprocesses=2", "--dist=loadfile"]);
     run_tests(session, &pytest.args([tests, "-m", DEFAULT_MARKER, "-k", &context.filter.join(" or ")]))
