@@ -17,7 +17,8 @@ from leasehold import Client, JobOptions, JobRun, Ran
 
 # A period that does not end during a test.
 STANDBY = JobOptions(period="365d", standby="10m")
-RETRIES = STANDBY | JobOptions(retries=2, retry_delay="10ms")
+# A failed standby lets other hosts go first for half a TTL.
+RETRIES = STANDBY | JobOptions(retries=2, retry_delay="10ms", ttl="8s")
 SLOW_RETRY = STANDBY | JobOptions(retries=1, retry_delay="5m")
 
 
