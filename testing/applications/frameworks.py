@@ -45,8 +45,6 @@ class Framework:
     language: str
     databases: tuple[str, ...]
     features: tuple[Feature, ...]
-    sample: int = 60
-    """The number of its programs in the default tier."""
 
     def has(self, feature: Feature) -> bool:
         return feature in self.features
@@ -60,26 +58,26 @@ _SPRING: tuple[Feature, ...] = (*_POOL, "transactions", "callbacks", "shows_othe
 _NODE: tuple[Feature, ...] = (*_POOL, "shows_other_connections")
 
 FRAMEWORKS = [
-    Framework("django", "python", ALL_DATABASES, _DJANGO, sample=45),
-    Framework("sqlalchemy", "python", ALL_DATABASES, _SQLALCHEMY, sample=45),
-    Framework("sqlalchemy-asyncio", "python", ALL_DATABASES, _SQLALCHEMY, sample=35),
-    Framework("sqlalchemy-2.0", "python", ALL_DATABASES, _SQLALCHEMY, sample=30),
-    Framework("sqlalchemy-2.0-asyncio", "python", ALL_DATABASES, _SQLALCHEMY, sample=30),
-    Framework("dbapi", "python", ALL_DATABASES, _DBAPI, sample=40),
-    Framework("psycopg-asyncio", "python", ("postgres",), _DBAPI, sample=24),
-    Framework("asyncpg", "python", ("postgres",), _POOL, sample=24),
-    Framework("spring-jpa", "java", SERVERS, (*_SPRING, "only_schedules_jobs", "fails_after_any_error"), sample=45),
-    Framework("spring-jdbc", "java", SERVERS, (*_SPRING, "only_schedules_jobs"), sample=30),
-    Framework("spring-mybatis", "java", SERVERS, (*_SPRING, "only_schedules_jobs"), sample=25),
-    Framework("spring-programmatic", "java", SERVERS, (*_SPRING, "always_joins"), sample=24),
-    Framework("jdbc", "java", SERVERS, (*_POOL, "joins_only_locks"), sample=30),
-    Framework("pg", "node", ("postgres",), _NODE, sample=30),
-    Framework("mysql2", "node", ("mysql", "mariadb"), _NODE, sample=25),
-    Framework("prisma", "node", SERVERS, _NODE, sample=22),
-    Framework("drizzle", "node", SERVERS, _NODE, sample=22),
-    Framework("knex", "node", SERVERS, _NODE, sample=22),
-    Framework("typeorm", "node", SERVERS, _NODE, sample=22),
-    Framework("kysely", "node", SERVERS, _NODE, sample=22),
-    Framework("sequelize", "node", SERVERS, _POOL, sample=22),
+    Framework("django", "python", ALL_DATABASES, _DJANGO),
+    Framework("sqlalchemy", "python", ALL_DATABASES, _SQLALCHEMY),
+    Framework("sqlalchemy-asyncio", "python", ALL_DATABASES, _SQLALCHEMY),
+    Framework("sqlalchemy-2.0", "python", ALL_DATABASES, _SQLALCHEMY),
+    Framework("sqlalchemy-2.0-asyncio", "python", ALL_DATABASES, _SQLALCHEMY),
+    Framework("dbapi", "python", ALL_DATABASES, _DBAPI),
+    Framework("psycopg-asyncio", "python", ("postgres",), _DBAPI),
+    Framework("asyncpg", "python", ("postgres",), _POOL),
+    Framework("spring-jpa", "java", SERVERS, (*_SPRING, "only_schedules_jobs", "fails_after_any_error")),
+    Framework("spring-jdbc", "java", SERVERS, (*_SPRING, "only_schedules_jobs")),
+    Framework("spring-mybatis", "java", SERVERS, (*_SPRING, "only_schedules_jobs")),
+    Framework("spring-programmatic", "java", SERVERS, (*_SPRING, "always_joins")),
+    Framework("jdbc", "java", SERVERS, (*_POOL, "joins_only_locks")),
+    Framework("pg", "node", ("postgres",), _NODE),
+    Framework("mysql2", "node", ("mysql", "mariadb"), _NODE),
+    Framework("prisma", "node", SERVERS, _NODE),
+    Framework("drizzle", "node", SERVERS, _NODE),
+    Framework("knex", "node", SERVERS, _NODE),
+    Framework("typeorm", "node", SERVERS, _NODE),
+    Framework("kysely", "node", SERVERS, _NODE),
+    Framework("sequelize", "node", SERVERS, _POOL),
     Framework("rust", "rust", ALL_DATABASES, _POOL),
 ]

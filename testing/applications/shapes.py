@@ -180,9 +180,14 @@ def sample(habits: Sequence[Habit], options: dict[str, str], **fields: Any) -> S
     return replace(TIDY, habits=tuple(by_name[option] for option in options.items()), **fields)
 
 
+def fixed_shapes(framework: Framework, samples: Sequence[Shape]) -> list[Shape]:
+    """Returns the samples and the known faults that the framework can express."""
+    return [shape for shape in (*samples, *_KNOWN) if _can_express(framework, shape)]
+
+
 def draw(framework: Framework, seed: int, habits: Sequence[Habit], samples: Sequence[Shape]) -> Shape:
     """Returns the same shape for the same framework and seed. The first seeds are the fixed programs."""
-    fixed = [shape for shape in (*samples, *_KNOWN) if _can_express(framework, shape)]
+    fixed = fixed_shapes(framework, samples)
     if seed < len(fixed):
         return fixed[seed]
     source = random.Random(f"{framework.name} {seed}")

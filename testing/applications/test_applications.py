@@ -25,6 +25,10 @@ from stores import urls_by_name
 
 PER_LANGUAGE = 2000
 """The programs of each language in the full tier."""
+MIN_DRAWN = 2
+"""The default tier runs the fixed programs of each framework, and at least this many random ones."""
+MIN_PROGRAMS = 16
+"""A framework with few fixed programs gets more random ones, up to this total."""
 MAX_FAILURES = int(os.environ.get("LEASEHOLD_TEST_MAX_FAILURES", "5"))
 
 
@@ -34,7 +38,8 @@ def seeds_of(framework: Framework) -> range:
         first, _, last = selected.partition("-")
         return range(int(first), int(last or first) + 1)
     if "LEASEHOLD_TEST_FULL" not in os.environ:
-        return range(framework.sample)
+        fixed = shapes.fixed_shapes(framework, axes.BY_LANGUAGE[framework.language].SAMPLES)
+        return range(max(len(fixed) + MIN_DRAWN, MIN_PROGRAMS))
     siblings = sum(other.language == framework.language for other in FRAMEWORKS)
     return range(-(-PER_LANGUAGE // siblings))
 
