@@ -38,7 +38,6 @@ async fn killed_and_frozen_clients_on_postgres_never_overlap_or_leak() {
 }
 
 #[tokio::test]
-#[cfg_attr(xtask, tier(full))]
 async fn killed_and_frozen_clients_on_mariadb_never_overlap_or_leak() {
     on_sql(Database::MariaDb).await;
 }

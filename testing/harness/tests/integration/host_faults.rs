@@ -54,7 +54,6 @@ async fn on_redis() {
 }
 
 #[tokio::test]
-#[cfg_attr(xtask, tier(full))]
 async fn on_etcd() {
     run_with_faults(Kind::Etcd).await;
 }
@@ -70,13 +69,11 @@ async fn on_postgres() {
 }
 
 #[tokio::test]
-#[cfg_attr(xtask, tier(full))]
 async fn on_mariadb() {
     run_with_faults(Kind::Mariadb).await;
 }
 
 #[tokio::test]
-#[cfg_attr(xtask, tier(full))]
 async fn on_mysql() {
     run_with_faults(Kind::Mysql).await;
 }
