@@ -5,6 +5,7 @@ import importlib
 import itertools
 import os
 import re
+import zlib
 from collections.abc import Iterator
 from concurrent.futures import Future
 from pathlib import Path
@@ -29,10 +30,17 @@ for module in (
 ):
     importlib.import_module(module)
 
-# The front ends through which the rows of jobs run on every store. The CLI also has its own checks on each.
-ON_EVERY_STORE = ("cli", "python") if "LEASEHOLD_TEST_FULL" in os.environ else ("python",)
 ADAPTERS = ("kubernetes", "mongodb")
 Results = dict[str, Future[tuple[object, str]]]
+
+
+def runs_job_row(name: str, front_end: str, store: str) -> bool:
+    """Returns whether this tier runs a row of jobs on a store other than Redis."""
+    if "LEASEHOLD_TEST_FULL" in os.environ:
+        return front_end in ("cli", "python")
+    # Each server gets its own third of the rows. The CLI also has its core checks on every store.
+    is_sampled = store == "sqlite" or zlib.crc32(f"{name} {store}".encode()) % 3 == 0
+    return front_end == "python" and is_sampled
 
 
 def cases() -> Iterator[object]:
@@ -40,7 +48,7 @@ def cases() -> Iterator[object]:
         for front_end, store in itertools.product(row.front_ends, STORES.values()):
             if not row.applies_to(store):
                 continue
-            if store.name == "redis" or (row.is_job and front_end in ON_EVERY_STORE):
+            if store.name == "redis" or (row.is_job and runs_job_row(name, front_end, store.name)):
                 yield pytest.param(name, front_end, store.name)
             elif store.name in ADAPTERS:
                 yield pytest.param(name, front_end, store.name, marks=pytest.mark.adapters)
